@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::{Admission, Claim, Order, Outcome, Rate, RetryPolicy, Target};
+use outboxd_core::{Admission, Checkpoint, Claim, FollowUp, Order, Outcome, Rate, RetryPolicy, Target};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -21,11 +21,32 @@ pub trait Handler: Send + Sync {
     }
 }
 
-/// The bounds of one call.
-#[derive(Clone, Debug)]
+/// The relay's side of one call.
+#[derive(Clone, Default)]
 pub struct CallControl {
     /// Cancelled when the lease is lost or the relay leaves: the outcome will not be used, or is `interrupted`.
     pub stop: CancellationToken,
+    /// None if the call has no outbox behind it: it then finds no checkpoint, and its own last as long as the call.
+    pub checkpoints: Option<Arc<dyn Checkpoints>>,
+}
+
+/// The checkpoint of one call's message, fenced by its lease. The futures may be dropped.
+#[async_trait]
+pub trait Checkpoints: Send + Sync {
+    async fn read(&self) -> Result<Option<Checkpoint>, CheckpointError>;
+
+    /// Returns when the checkpoint is durable.
+    async fn write(&self, checkpoint: Checkpoint) -> Result<(), CheckpointError>;
+}
+
+/// The reason why a checkpoint was not read or written. The call must not go on.
+#[derive(Debug)]
+pub enum CheckpointError {
+    LeaseLost,
+    /// Another attempt may succeed.
+    Unavailable(String),
+    /// A person has to mend the table.
+    Refused(String),
 }
 
 /// The outcome of an attempt, and the details for its record.
@@ -42,6 +63,10 @@ pub struct Handled {
     pub target: Target,
     /// The longest `Retry-After` of an answer that was no success.
     pub retry_after: Option<Duration>,
+    /// The messages to publish if the outcome is a success.
+    pub follow_ups: Vec<FollowUp>,
+    /// The call has found or saved a checkpoint.
+    pub has_checkpoint: bool,
 }
 
 impl Handled {
@@ -55,6 +80,8 @@ impl Handled {
             pause_key: None,
             target: Target::Unseen,
             retry_after: None,
+            follow_ups: Vec::new(),
+            has_checkpoint: false,
         }
     }
 }

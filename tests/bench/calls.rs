@@ -12,7 +12,6 @@ use outboxd_core::{Attempt, Claim, LeaseId, Message, MessageId, Outcome, Payload
 use outboxd_test_support::{guests, tools};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
 
 use crate::cpu::{self, micros};
 use crate::plugins::CONCURRENCY;
@@ -108,7 +107,7 @@ async fn alone(handler: &Arc<dyn Handler>, during: Duration) -> f64 {
 }
 
 async fn call(handler: &Arc<dyn Handler>, claim: &Arc<Claim>) {
-    let handled = handler.handle(claim, CallControl { stop: CancellationToken::new() }).await;
+    let handled = handler.handle(claim, CallControl::default()).await;
     assert_eq!(handled.outcome, Outcome::Success);
 }
 

@@ -3,7 +3,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use outboxd_core::{Held, Lane, LeaseStatus, MessageId, Settlement, Transition};
+use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement, Transition};
 use outboxd_store::{Claimed, Due, OutboxStore, StoreError, Wake};
 use tokio::sync::watch;
 
@@ -109,6 +109,18 @@ impl OutboxStore for Observed {
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
         self.seen.counts.send_modify(|counts| counts.claimed -= released.len() as u64);
         self.inner.release(released).await
+    }
+
+    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
+        self.inner.save(held, checkpoint).await
+    }
+
+    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
+        self.inner.saved(held).await
+    }
+
+    async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
+        self.inner.missing_insert().await
     }
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {

@@ -78,7 +78,7 @@ async fn long_report(database: &str) -> (PgConnection, i32) {
 }
 
 /// The URL of the outbox of `stage` for `role`.
-fn as_role(stage: &Stage, role: &str) -> String {
+pub fn as_role(stage: &Stage, role: &str) -> String {
     stage.database.replace("user=postgres", &format!("user={role}"))
 }
 

@@ -13,6 +13,7 @@ mod doctor;
 mod edges;
 mod fairness;
 mod first_minutes;
+mod follow_ups;
 mod health;
 mod idempotency_page;
 mod json;

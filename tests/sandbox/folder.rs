@@ -38,7 +38,7 @@ pub(crate) fn options_of(dir: &Path) -> PluginOptions {
 
 pub(crate) async fn deliver(host: &PluginHost, topic: &str) -> Option<Outcome> {
     let route = host.handlers().route(topic)?;
-    let control = CallControl { stop: CancellationToken::new() };
+    let control = CallControl::default();
     Some(route.handler.handle(&claim("{}"), control).await.outcome)
 }
 

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use outboxd::handler::{CallControl, Handled};
 use outboxd::plugin::{Ceiling, Content, Manifest, OnePlugin, SandboxOptions, Secrets};
 use outboxd_core::{Attempt, Blame, Claim, LeaseId, Message, MessageId, Order, Outcome, Payload, Reason, RetryPolicy};
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::guest;
@@ -71,7 +70,7 @@ pub(crate) fn claim(payload: &str) -> Arc<Claim> {
 }
 
 pub(crate) async fn call(plugin: &OnePlugin, payload: &str) -> Handled {
-    let control = CallControl { stop: CancellationToken::new() };
+    let control = CallControl::default();
     plugin.handler.handle(&claim(payload), control).await
 }
 

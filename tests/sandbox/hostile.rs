@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use outboxd::handler::CallControl;
 use outboxd::plugin::{PluginHost, PluginOptions};
 use outboxd_core::{Outcome, RetryPolicy};
-use tokio_util::sync::CancellationToken;
 
 use crate::guest::build;
 use crate::harness::{cache, ceiling, claim, error, options, word};
@@ -82,7 +81,7 @@ async fn host_of(cases: &[Case]) -> (tempfile::TempDir, Arc<PluginHost>) {
 
 async fn deliver(host: &PluginHost, topic: &str) -> Option<Outcome> {
     let route = host.handlers().route(topic)?;
-    Some(route.handler.handle(&claim("{}"), CallControl { stop: CancellationToken::new() }).await.outcome)
+    Some(route.handler.handle(&claim("{}"), CallControl::default()).await.outcome)
 }
 
 /// The difference between a case's end and the expected one, if there is any.

@@ -148,7 +148,7 @@ async fn spinning_guests_leave_room_for_short_calls_and_never_delay_the_host() {
     })
     .unwrap();
     host.scan_once().await;
-    let control = || outboxd::handler::CallControl { stop: tokio_util::sync::CancellationToken::new() };
+    let control = outboxd::handler::CallControl::default;
     let handlers = host.handlers();
     let spinning: Vec<_> = (0..12)
         .map(|_| {

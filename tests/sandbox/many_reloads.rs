@@ -37,7 +37,7 @@ async fn call_until(host: Arc<PluginHost>, stop: CancellationToken) -> Seen {
     while stop.run_until_cancelled(pace.tick()).await.is_some() {
         let started = Instant::now();
         let handler = host.handlers().route("orders").expect("always routed").handler;
-        let handled = handler.handle(&claim("{}"), CallControl { stop: CancellationToken::new() }).await;
+        let handled = handler.handle(&claim("{}"), CallControl::default()).await;
         seen.took.push(started.elapsed());
         let Outcome::Cancel { error } = handled.outcome else { panic!("{:?}", handled.outcome) };
         let digest = handled.digest.expect("a digest").to_string();

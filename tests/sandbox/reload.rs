@@ -325,7 +325,7 @@ async fn a_poison_message_on_a_working_plugin_pays_for_itself() {
     let host = start(dir.path());
     host.scan_once().await;
     let handler = host.handlers().route("orders").unwrap().handler;
-    let control = || CallControl { stop: CancellationToken::new() };
+    let control = CallControl::default;
     assert_eq!(handler.handle(&claim("{}"), control()).await.outcome, Outcome::Success);
     let poison = claim("!");
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 use outboxd::handler::{CallControl, Handled};
 use outboxd::plugin::{PluginHost, PluginOptions};
 use outboxd_core::{Blame, Outcome};
-use tokio_util::sync::CancellationToken;
 
 use crate::guest::build;
 use crate::harness::{blame, claim, options, word};
@@ -25,7 +24,7 @@ fn start(dir: &Path, kept: &Path) -> Arc<PluginHost> {
 
 async fn deliver(host: &PluginHost) -> Handled {
     let handler = host.handlers().route("orders").expect("served").handler;
-    handler.handle(&claim("{}"), CallControl { stop: CancellationToken::new() }).await
+    handler.handle(&claim("{}"), CallControl::default()).await
 }
 
 async fn with_old_version() -> (tempfile::TempDir, tempfile::TempDir, Arc<PluginHost>) {

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use outboxd::handler::{CallControl, Handled, Handler, Handlers, Route};
 use outboxd::relay::{Relay, RelayOptions};
 use outboxd_core::{
-    Admission, Claim, Held, Jitter, Lane, LeaseStatus, MessageId, Order, Outcome, RetryPolicy, Settlement,
+    Admission, Checkpoint, Claim, Held, Jitter, Lane, LeaseStatus, MessageId, Order, Outcome, RetryPolicy, Settlement,
 };
 use outboxd_store::{Claimed, Due, MemoryMessage, MemoryStore, OutboxAdmin, OutboxStore, StoreError, Wake};
 use tokio::time::{Instant, sleep};
@@ -107,6 +107,18 @@ impl OutboxStore for Watched {
 
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
         self.store.release(released).await
+    }
+
+    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
+        self.store.save(held, checkpoint).await
+    }
+
+    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
+        self.store.saved(held).await
+    }
+
+    async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
+        self.store.missing_insert().await
     }
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::{Held, Lane, LeaseStatus, Settlement};
+use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, Settlement};
 use outboxd_store::{Claimed, Due, MemoryStore, OutboxStore, StoreError, Wake};
 use tokio::time::{Instant, sleep};
 
@@ -270,6 +270,24 @@ impl OutboxStore for FaultyStore {
 
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
         self.write(released, Statement::Release).await
+    }
+
+    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
+        let answer = self.travel(What::Write).await?;
+        let status = self.inner.save(held, checkpoint).await?;
+        assert!(status == LeaseStatus::Lost || self.ledger.is_held(held), "a checkpoint was saved without its lease");
+        self.ledger.note(|seen| seen.saves_fenced += u64::from(status == LeaseStatus::Lost));
+        self.answer(answer, status).await
+    }
+
+    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
+        let answer = self.travel(What::Read).await?;
+        let saved = self.inner.saved(held).await?;
+        self.answer(answer, saved).await
+    }
+
+    async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
+        self.inner.missing_insert().await
     }
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {

@@ -330,6 +330,10 @@ impl Ledger {
         inner.seen.redriven += 1;
     }
 
+    pub fn is_held(&self, held: Held) -> bool {
+        self.inner().messages[&held.id].lease.as_ref().is_some_and(|lease| lease.id == held.lease_id)
+    }
+
     /// Every message has ended.
     pub fn all_finished(&self, ids: &[MessageId]) -> bool {
         let inner = self.inner();

@@ -12,6 +12,7 @@ mod ledger;
 mod plugins;
 mod policy;
 mod seen;
+mod sequels;
 mod world;
 
 use std::time::{Duration, Instant};
@@ -59,7 +60,7 @@ fn replaying() -> bool {
 
 #[test]
 fn a_seed_repeats_every_step() {
-    for scenario in [world::Scenario::Calm, world::Scenario::Storm, world::Scenario::Poison] {
+    for scenario in [world::Scenario::Calm, world::Scenario::Storm, world::Scenario::Poison, world::Scenario::Sequels] {
         for _ in 0..REPEATED {
             let seed = fastrand::u64(..u64::MAX / 2);
             assert_eq!(run(seed, scenario), run(seed, scenario), "seed {seed} ({scenario:?})");
@@ -114,4 +115,16 @@ fn a_poison_that_kills_its_relay_ends_crashed_and_nothing_beside_it_does() {
 
     assert!(replaying() || seen.crashed > 0, "no message ended crashed");
     assert!(replaying() || seen.claimed_ahead > 0, "nothing was claimed ahead of its turn");
+}
+
+#[test]
+fn under_faults_each_follow_up_is_published_once_and_no_checkpoint_is_lost() {
+    let seen = run_many(world::Scenario::Sequels);
+
+    if replaying() {
+        return;
+    }
+    assert!(seen.follow_ups > 0 && seen.loops_ended > 0, "nothing was published, or no loop was ended");
+    assert!(seen.fenced > 0 && seen.unknown_landed > 0, "no settle was fenced, or none was tried again");
+    assert!(seen.resumed_at_a_checkpoint > 0 && seen.saves_fenced > 0, "no checkpoint was read, or none was fenced");
 }

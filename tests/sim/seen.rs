@@ -76,4 +76,9 @@ seen! {
     tries,
     /// Times that a topic ceased to be ordered, or was again.
     reordered,
+    follow_ups,
+    loops_ended,
+    /// Attempts that began at a checkpoint.
+    resumed_at_a_checkpoint,
+    saves_fenced,
 }

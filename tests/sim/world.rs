@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use outboxd::chores::unorder::unorder_until;
+use outboxd::handler::Handlers;
 use outboxd::relay::{Relay, RelayOptions};
 use outboxd_core::{Jitter, MessageId};
 use outboxd_store::{Changed, KeyFilter, KeyState, MemoryMessage, MemoryStore, OutboxAdmin, Selection};
@@ -15,6 +16,7 @@ use crate::faults::{Dice, FaultyStore, Link, Trouble};
 use crate::ledger::Ledger;
 use crate::plugins::{Folder, Plugins};
 use crate::seen::Seen;
+use crate::sequels::Shop;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scenario {
@@ -24,6 +26,8 @@ pub enum Scenario {
     Storm,
     /// Messages that kill their relay, among innocent ones; nothing else fails.
     Poison,
+    /// The faults of a storm, for plugins with subscribers, follow-ups and checkpoints.
+    Sequels,
 }
 
 /// Calls of one relay at once: enough that a plugin alone gets all the slots it may have, though one is kept back for each of the
@@ -52,6 +56,7 @@ struct World {
     store: Arc<MemoryStore>,
     ledger: Ledger,
     folder: Folder,
+    shop: Shop,
     relays: Vec<Life>,
     ids: Vec<MessageId>,
 }
@@ -69,7 +74,9 @@ impl World {
         let max_attempts = if scenario == Scenario::Calm { 4 } else { 1000 };
         // In some worlds manifests are changed: held messages must come out, but then no order can be demanded.
         let reorders = scenario == Scenario::Storm && dice.chance(0.2);
-        let ledger = Ledger::new(max_attempts, !reorders);
+        // The shop checks the order of its copies by itself.
+        let ledger = Ledger::new(max_attempts, !reorders && scenario != Scenario::Sequels);
+        let shop = Shop::new(dice.clone(), ledger.clone());
         let folder = Folder {
             dice: dice.clone(),
             ledger: ledger.clone(),
@@ -83,7 +90,17 @@ impl World {
             slowest_ms: if scenario == Scenario::Storm { 6000 } else { 3000 },
             max_attempts,
         };
-        World { scenario, reorders, dice, store: Arc::default(), ledger, folder, relays: Vec::new(), ids: Vec::new() }
+        World {
+            scenario,
+            reorders,
+            dice,
+            store: Arc::default(),
+            ledger,
+            folder,
+            shop,
+            relays: Vec::new(),
+            ids: Vec::new(),
+        }
     }
 
     async fn run(mut self) -> Seen {
@@ -98,6 +115,7 @@ impl World {
             self.publish();
             match self.scenario {
                 Scenario::Calm => {}
+                Scenario::Sequels => self.strike(),
                 Scenario::Storm => {
                     self.strike();
                     self.meddle().await;
@@ -107,7 +125,10 @@ impl World {
             sleep(self.dice.millis(20..1500)).await;
         }
         self.heal();
-        self.finish().await;
+        match self.scenario {
+            Scenario::Sequels => self.shop.finish(&self.store, HEALED_MAX).await,
+            _ => self.finish().await,
+        }
         // Nothing of the last calls may stand open.
         for life in &self.relays {
             life.shutdown.cancel();
@@ -117,7 +138,7 @@ impl World {
     }
 
     fn start(&mut self) {
-        let loss = if self.scenario == Scenario::Storm { 0.05 } else { 0.0 };
+        let loss = if matches!(self.scenario, Scenario::Storm | Scenario::Sequels) { 0.05 } else { 0.0 };
         let link = Link::new(loss);
         let store = FaultyStore {
             inner: self.store.clone(),
@@ -125,7 +146,10 @@ impl World {
             dice: self.dice.clone(),
             ledger: self.ledger.clone(),
         };
-        let handlers = Arc::new(Plugins::new(self.folder.clone(), link.clone()));
+        let handlers: Arc<dyn Handlers> = match self.scenario {
+            Scenario::Sequels => self.shop.plugins(link.clone()),
+            _ => Arc::new(Plugins::new(self.folder.clone(), link.clone())),
+        };
         let dice = self.dice.clone();
         let options = RelayOptions {
             concurrency: CONCURRENCY,
@@ -144,6 +168,9 @@ impl World {
     }
 
     fn publish(&mut self) {
+        if self.scenario == Scenario::Sequels {
+            return self.shop.sell(&self.store);
+        }
         let all = ["shop.a", "shop.b", "mail.a", "mail.b", "broken.a", "block.a", "skip.a", "limit.a", "paced.a"];
         let (topics, many) = match self.dice.draw(|rng| rng.u8(0..100)) {
             // Enough that results take all their places, or that a quick plugin is busy for long enough to have some claimed ahead.

@@ -314,6 +314,8 @@ fn settlement(lease: Lease, transition: Transition) -> Settlement {
         has_key: true,
         rest: Rest::default(),
         record,
+        follow_ups: vec![],
+        has_checkpoint: false,
     }
 }
 

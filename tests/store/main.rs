@@ -68,6 +68,8 @@ mod refused;
 mod rests;
 /// Migrations, and the rows that the table refuses.
 mod schema;
+/// Follow-ups and checkpoints.
+mod sequels;
 /// The values that a settle writes.
 mod settle;
 /// SQLite's system calls, made to fail.

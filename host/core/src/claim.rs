@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use crate::{Message, MessageId, Order, Rest, Transition};
+use crate::{FollowUp, Message, MessageId, Order, Rest, Transition};
 
 /// The right to settle a message: 128 random bits, new at every claim and derived from nothing. The messages of one
 /// claim may share them.
@@ -96,6 +96,10 @@ pub struct Settlement {
     /// The effect of the call on the message's key.
     pub rest: Rest,
     pub record: AttemptRecord,
+    /// The messages to publish if this one is delivered.
+    pub follow_ups: Vec<FollowUp>,
+    /// The call has found or saved a checkpoint, which goes if the message is delivered.
+    pub has_checkpoint: bool,
 }
 
 impl Settlement {
@@ -111,7 +115,14 @@ impl Settlement {
             has_key: claim.message.key.is_some(),
             rest: Rest::default(),
             record: AttemptRecord::of(claim.attempt),
+            follow_ups: Vec::new(),
+            has_checkpoint: false,
         }
+    }
+
+    /// The follow-ups that are written with it: none unless the message is delivered.
+    pub fn published(&self) -> &[FollowUp] {
+        if crate::planted!(34, true, self.transition == Transition::Delivered) { &self.follow_ups } else { &[] }
     }
 }
 

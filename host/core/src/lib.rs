@@ -7,9 +7,11 @@
 //! Every case can therefore be tested, and a simulation can replay one.
 
 mod backoff;
+mod checkpoint;
 mod claim;
 mod database_url;
 mod decide;
+mod follow_up;
 mod health;
 mod limits;
 mod message;
@@ -20,6 +22,7 @@ mod planted;
 mod policy;
 mod rate;
 mod rest;
+mod subscription;
 mod table;
 mod text;
 mod topic;
@@ -27,9 +30,11 @@ mod transition;
 mod turns;
 
 pub use backoff::{Backoff, Jitter};
+pub use checkpoint::{CHECKPOINT_BYTES_MAX, Checkpoint};
 pub use claim::{Attempt, AttemptRecord, Claim, Held, Lane, LeaseId, LeaseStatus, Settlement};
 pub use database_url::{DatabaseKind, postgres_url};
 pub use decide::{admit, decide};
+pub use follow_up::{Draft, FollowUp, ORIGINAL_HEADER};
 pub use health::{Admission, Health};
 pub use limits::{ERROR_BYTES_MAX, HISTORY_ENTRIES_MAX, LAPSED_ERROR, MAX_LAPSES_DEFAULT, PAYLOAD_BYTES_MAX_DEFAULT};
 pub use message::{Message, MessageId, Payload};
@@ -41,6 +46,7 @@ pub use planted::planted_bug;
 pub use policy::RetryPolicy;
 pub use rate::{Bucket, Rate};
 pub use rest::{Called, KEY_FAILURES_MAX, Rest, RestCause, Target, rest};
+pub use subscription::{Spreading, Subscription};
 pub use table::{TableName, quoted};
 pub use text::{one_line, safe_text};
 pub use topic::TopicPattern;

@@ -20,7 +20,8 @@ pub enum Outcome {
         error: String,
         blame: Blame,
     },
-    /// The host does not hand the message over: exhausted, crashed, too large, expired. No plugin ran.
+    /// The host does not hand the message over: exhausted, crashed, too large, expired.
+    /// It also ends a chain of follow-ups that is too long.
     Refused {
         reason: Reason,
         error: String,
@@ -72,7 +73,8 @@ reasons! {
     Cpu = "cpu",
     /// The call asked for more memory than its limit.
     Memory = "memory",
-    /// The plugin failed after the host refused it a destination or a secret.
+    /// The plugin failed after the host refused it a destination or a secret, or its follow-up or checkpoint was
+    /// refused.
     Denied = "denied",
     /// The message had no attempts left when it was claimed.
     Exhausted = "exhausted",

@@ -31,6 +31,12 @@ impl TopicPattern {
         }
     }
 
+    /// The text without its star.
+    pub(crate) fn stem(&self) -> &str {
+        let (TopicPattern::Exact(text) | TopicPattern::Prefix(text)) = self;
+        text
+    }
+
     /// Whether some topic matches both.
     pub fn overlaps(&self, other: &TopicPattern) -> bool {
         use TopicPattern::{Exact, Prefix};

@@ -16,7 +16,7 @@ use super::settings::{self, WrongSettings};
 use crate::config::Config;
 use crate::handler::Handlers;
 use crate::metrics::{Metered, MeteredHandlers, Recent};
-use crate::plugin::PluginHost;
+use crate::plugin::{MissingInsert, PluginHost, PluginOptions};
 use crate::relay::{Relay, Stopped};
 #[cfg(feature = "otel")]
 use crate::traces::Traces;
@@ -45,6 +45,7 @@ impl Delivery {
     ) -> anyhow::Result<Delivery> {
         let refused_addresses = admin_address.into_iter().chain(store.addresses.iter().copied()).collect();
         let options = settings::plugin_options(config, refused_addresses);
+        let options = PluginOptions { missing_insert: Some(missing_insert(store)), ..options };
         let plugins = PluginHost::start(options).map_err(WrongSettings::one)?;
         load(&plugins, plugins_within).await?;
 
@@ -77,6 +78,15 @@ impl Delivery {
             traces.finish(TRACES_END).await;
         }
     }
+}
+
+/// A database that does not answer refuses no plugin: a missing right then fails the attempts that need it.
+fn missing_insert(store: &Store) -> MissingInsert {
+    let outbox = store.outbox.clone();
+    Arc::new(move || {
+        let outbox = outbox.clone();
+        Box::pin(async move { outbox.missing_insert().await.unwrap_or_default() })
+    })
 }
 
 /// Loads the plugins. Loading goes on in the background if it takes longer than `within`: a plugin that hangs then

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use outboxd_store::{Notify, Store, StoreError, StoreOptions};
+use outboxd_store::{Migrated, Notify, Store, StoreError, StoreOptions};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -35,7 +35,7 @@ pub async fn connect(global: &Global) -> anyhow::Result<Store> {
 /// Opens the outbox for a relay. The table is created or updated first, unless `migrate` is "off".
 pub async fn open(config: &Config, options: &StoreOptions) -> Result<Store, StoreError> {
     let migrated = match config.migrate {
-        MigrateMode::Auto => outboxd_store::migrate(options).await?,
+        MigrateMode::Auto => migrate_if_possible(options).await?,
         MigrateMode::Off => outboxd_store::check_version(options).await?,
     };
     if migrated.from == 0 {
@@ -45,6 +45,25 @@ pub async fn open(config: &Config, options: &StoreOptions) -> Result<Store, Stor
         );
     }
     Store::connect(options).await
+}
+
+/// Migrates. A role that may not, or a table that stays locked, stops no relay whose schema is new enough to deliver.
+async fn migrate_if_possible(options: &StoreOptions) -> Result<Migrated, StoreError> {
+    match outboxd_store::migrate(options).await {
+        Err(error @ (StoreError::Broken(_) | StoreError::Locked(_))) => {
+            match outboxd_store::check_version(options).await {
+                Ok(found) if found.from < found.to => {
+                    let (table, version) = (&options.table, found.from);
+                    warn!(
+                        "table {table} stays at version {version}, without checkpoints: {error}; let its owner run \"outboxd migrate\""
+                    );
+                    Ok(found)
+                }
+                _ => Err(error),
+            }
+        }
+        migrated => migrated,
+    }
 }
 
 /// Opens the outbox for a relay, and waits as long as the database is away. Answers nothing if `shutdown` comes first.

@@ -107,6 +107,7 @@ pub fn plugin_options(config: &Config, refused_addresses: Vec<SocketAddr>) -> Pl
         ceiling: config.ceiling.clone(),
         default_policy: config.retry.clone(),
         default_concurrency: (config.relay.concurrency / 4).max(1),
+        missing_insert: None,
         sandbox: SandboxOptions {
             pooling: config.pooling,
             slots: config.relay.concurrency,

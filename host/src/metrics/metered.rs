@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use metrics::{Histogram, counter, histogram};
-use outboxd_core::{Held, Lane, LeaseStatus, Reason, RestCause, Settlement, Transition, one_line, planted};
+use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, Reason, RestCause, Settlement, Transition, one_line, planted};
 use outboxd_store::{Claimed, Due, OutboxStore, StoreError, Wake};
 
 use super::labels::TopicLabels;
@@ -135,6 +135,18 @@ impl OutboxStore for Metered {
         let statuses = self.inner.release(released).await?;
         self.note(released, &statuses);
         Ok(statuses)
+    }
+
+    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
+        self.inner.save(held, checkpoint).await
+    }
+
+    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
+        self.inner.saved(held).await
+    }
+
+    async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
+        self.inner.missing_insert().await
     }
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {

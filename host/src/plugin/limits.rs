@@ -21,6 +21,10 @@ pub struct Limits {
     pub log_bytes: u64,
     /// Lines of stdout, stderr and log together. Default 200.
     pub log_lines: u32,
+    /// Follow-ups of one call. Default 100.
+    pub publishes: u32,
+    /// The longest chain of follow-ups behind a producer's message. Default 8.
+    pub hops: u32,
 }
 
 impl Default for Limits {
@@ -35,6 +39,8 @@ impl Default for Limits {
             download: 8 << 20,
             log_bytes: 64 << 10,
             log_lines: 200,
+            publishes: 100,
+            hops: 8,
         }
     }
 }

@@ -38,7 +38,7 @@ pub use compile::{COMPONENT_BYTES_MAX, ChildCompiler, Compiler, Content, child_m
 pub(crate) use compile::{Kind, kind, one_line};
 pub use egress::Exchange;
 pub(crate) use folder::read_one;
-pub use folder::{Golden, MinisignKey, Trust, Watch, is_plugin, read_goldens, try_watching};
+pub use folder::{Golden, MinisignKey, MissingInsert, Trust, Watch, is_plugin, read_goldens, try_watching};
 pub use limits::{Limits, MEMORY_BYTES_MAX};
 pub use manifest::{Ceiling, Grants, Manifest, Profile, Rollout, networks, peers};
 pub use one_plugin::{Invoked, Measured, OnePlugin};

@@ -2,17 +2,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outboxd_core::{Claim, Outcome};
-use tokio_util::sync::CancellationToken;
+use outboxd_core::{Claim, Draft, Outcome};
 
 use super::cache::Cache;
 use super::compile::{self, Content};
 use super::egress::{Exchange, Exchanges};
-use super::folder::{Golden, prepare};
+use super::folder::{Golden, prepare, resumed_at};
 use super::manifest::Manifest;
 use super::sandbox::{Sandbox, SandboxOptions};
 use super::serving::Guest;
-use crate::handler::{CallControl, Handler};
+use crate::handler::Handler;
 
 /// A single component without a folder: for `plugin check`, `plugin invoke` and tests.
 pub struct OnePlugin {
@@ -33,6 +32,10 @@ pub struct Invoked {
     pub requests: Vec<Exchange>,
     /// The start of the last answer, secrets struck out.
     pub response_excerpt: Option<String>,
+    /// The follow-ups of a success. Nothing is written.
+    pub published: Vec<Draft>,
+    /// The last checkpoint that the call has read or saved.
+    pub saved: Option<Vec<u8>>,
     pub cpu: Duration,
     /// The most memory that the call held.
     pub memory_bytes: u64,
@@ -73,15 +76,22 @@ impl OnePlugin {
 
     /// Hands one message over, through the plugin's grants. The error is a failure of the host.
     pub async fn invoke(&self, claim: &Claim) -> Result<Invoked, String> {
+        self.resume(claim, None).await
+    }
+
+    /// The same, with the checkpoint of an earlier attempt.
+    pub async fn resume(&self, claim: &Claim, saved: Option<Vec<u8>>) -> Result<Invoked, String> {
         let Guest { sandbox, version } = &*self.guest;
         let exchanges = Arc::new(Exchanges::default());
         let gateway = version.code.setup.gateway.watched(exchanges.clone());
-        let control = CallControl { stop: CancellationToken::new() };
+        let control = resumed_at(saved);
         let report = version.code.call(sandbox, Arc::new(claim.clone()), control, Some(gateway)).await?;
         Ok(Invoked {
             outcome: report.verdict.outcome,
             requests: exchanges.take(),
             response_excerpt: report.response_excerpt,
+            published: report.published,
+            saved: report.saved,
             cpu: report.cpu,
             memory_bytes: report.memory as u64,
         })

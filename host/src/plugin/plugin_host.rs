@@ -6,7 +6,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::cache::Cache;
-use super::folder::{Loader, Problem, Trust, Validator, Watch};
+use super::folder::{Loader, MissingInsert, Problem, Trust, Validator, Watch};
 use super::manifest::Ceiling;
 use super::plugin_info::PluginInfo;
 use super::sandbox::{Sandbox, SandboxOptions};
@@ -28,6 +28,8 @@ pub struct PluginOptions {
     pub default_policy: RetryPolicy,
     /// The concurrency of plugins whose manifest has none.
     pub default_concurrency: usize,
+    /// Asked for each plugin that publishes or subscribes. Default: none, and such plugins load.
+    pub missing_insert: Option<MissingInsert>,
     pub sandbox: SandboxOptions,
 }
 
@@ -41,6 +43,7 @@ impl Default for PluginOptions {
             ceiling: Ceiling::default(),
             default_policy: RetryPolicy::default(),
             default_concurrency: 16,
+            missing_insert: None,
             sandbox: SandboxOptions::default(),
         }
     }
@@ -62,7 +65,13 @@ impl PluginHost {
         if let Err(error) = std::fs::create_dir_all(&options.dir) {
             warn!("the plugin folder {:?} is missing and cannot be made: {error}", options.dir);
         }
-        let registry = Registry::new(options.dir.clone(), sandbox.clone(), cache.clone(), options.default_concurrency);
+        let registry = Registry::new(
+            options.dir.clone(),
+            sandbox.clone(),
+            cache.clone(),
+            options.default_concurrency,
+            options.default_policy.clone(),
+        );
         let registry = Arc::new(registry);
         let validator = Validator {
             sandbox,
@@ -70,6 +79,7 @@ impl PluginHost {
             trust: Arc::new(options.trust),
             ceiling: options.ceiling,
             default_retry: options.default_policy,
+            missing_insert: options.missing_insert,
         };
         let loader = Loader::new(options.dir, registry.clone(), cache, validator);
         Ok(Arc::new(PluginHost { loader, registry, watch: options.watch }))

@@ -5,17 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_core::{
-    AttemptRecord, Blame, Called, Claim, Jitter, Order, Outcome, Payload, Reason, Rest, RestCause, RetryPolicy,
+    AttemptRecord, Blame, Called, Claim, Held, Jitter, Order, Outcome, Payload, Reason, Rest, RestCause, RetryPolicy,
     Settlement, Transition, admit, decide, one_line, planted, rest,
 };
 use outboxd_store::OutboxStore;
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::checkpoints::LeasedCheckpoints;
 use super::leases::{HeldLease, Leases, LetGo};
 use super::plugins::{Added, Caller, Plugins};
+use super::publishing::{Publishing, Room};
 use super::results::{AT_ONCE, ENOUGH, ENOUGH_OF_KEYS, Results};
 use super::writer::Ready;
 use crate::handler::{CallControl, Handled, Handlers, Route};
@@ -34,6 +37,9 @@ pub struct Attempts {
     pub plugins: Arc<Plugins<Taken>>,
     pub leases: Arc<Leases>,
     pub results: Results,
+    pub follow_ups: Room,
+    /// The relay's own threads.
+    pub threads: Handle,
     pub draw_jitter: DrawJitter,
     /// A result of unknown fate is tried again until this long after its lease.
     pub settle_grace: Duration,
@@ -77,7 +83,14 @@ impl Attempts {
             for settlement in waiting.into_iter().chain([given_back(&claim)]) {
                 let give_up_at = asked + self.settle_grace;
                 let place = self.results.place().await;
-                self.results.hand_over(Ready { settlement, give_up_at, place, alone: None, enough: ENOUGH });
+                self.results.hand_over(Ready {
+                    settlement,
+                    give_up_at,
+                    place,
+                    alone: None,
+                    publishing: None,
+                    enough: ENOUGH,
+                });
             }
             return;
         }
@@ -190,20 +203,31 @@ impl Attempts {
             return Attempted { policy: route.policy, ..Attempted::not_called(host_fault(Reason::Overload, error)) };
         }
         let started = Instant::now();
-        let call = CallControl { stop: lease.stop.clone() };
+        let checkpoints = Arc::new(LeasedCheckpoints {
+            store: self.store.clone(),
+            leases: self.leases.clone(),
+            threads: self.threads.clone(),
+            began: Held { id: claim.message.id, lease_id: claim.lease_id },
+        });
+        let call = CallControl { stop: lease.stop.clone(), checkpoints: Some(checkpoints) };
         let handled = planted!(
             10,
             settled_before_it_ended(route.handler, claim.clone(), call),
             route.handler.handle(claim, call).await,
         );
-        Attempted { handled, took: Some(started.elapsed()), policy: route.policy, spacing: route.spacing }
+        let took = Some(started.elapsed());
+        let room = match handled.follow_ups.as_slice() {
+            [] => None,
+            follow_ups => Some(self.follow_ups.take(follow_ups, &claim.message).await),
+        };
+        Attempted { handled, took, policy: route.policy, spacing: route.spacing, room }
     }
 
     /// Decides what becomes of the message and hands that over to be written. If its lease is lost, nothing is.
     fn finish(&self, taken: Taken, attempted: Attempted, place: OwnedSemaphorePermit, caller: Option<&Caller<Taken>>) {
         let Taken { claim, asked, lease, alone } = taken;
         let LetGo::Trusted { until, lease_id, attempt } = lease.let_go() else { return };
-        let Attempted { handled, took, policy, spacing } = attempted;
+        let Attempted { handled, took, policy, spacing, room } = attempted;
         let took = took.unwrap_or_default();
         let called = Called {
             outcome: &handled.outcome,
@@ -229,9 +253,13 @@ impl Attempts {
             response_excerpt: handled.response_excerpt,
             digest: handled.digest,
         };
-        let settlement = Settlement { lease_id, rest, record, ..Settlement::of(&claim, transition) };
+        let Handled { follow_ups, has_checkpoint, .. } = handled;
+        let settlement =
+            Settlement { lease_id, rest, record, follow_ups, has_checkpoint, ..Settlement::of(&claim, transition) };
+        let room = room.filter(|_| !settlement.published().is_empty());
+        let publishing = room.map(|room| Publishing { _room: room, policy, jitter: (self.draw_jitter)() });
         let (give_up_at, enough) = (until + self.settle_grace, enough(claim.order, caller));
-        self.results.hand_over(Ready { settlement, give_up_at, place, alone, enough });
+        self.results.hand_over(Ready { settlement, give_up_at, place, alone, publishing, enough });
     }
 }
 
@@ -250,12 +278,14 @@ struct Attempted {
     took: Option<Duration>,
     policy: Arc<RetryPolicy>,
     spacing: Duration,
+    /// The room that its follow-ups take, if it has any.
+    room: Option<OwnedSemaphorePermit>,
 }
 
 impl Attempted {
     fn not_called(outcome: Outcome) -> Self {
         let policy = RetryPolicy::default().into();
-        Attempted { handled: Handled::new(outcome), took: None, policy, spacing: Duration::ZERO }
+        Attempted { handled: Handled::new(outcome), took: None, policy, spacing: Duration::ZERO, room: None }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use outboxd_core::{Admission, Lane};
+use outboxd_core::{Admission, Lane, Order};
 use outboxd_store::DueTopic;
 
 use super::usage::{PluginUsage, Usage};
@@ -42,7 +42,7 @@ pub fn plan(due: &[DueTopic], handlers: &dyn Handlers, usage: &Usage, claims_max
     for topic in due {
         let Some(route) = handlers.route(&topic.topic) else { continue };
         match wanting.iter_mut().find(|wanting| wanting.route.plugin == route.plugin) {
-            Some(wanting) => wanting.topics.push(&topic.topic),
+            Some(wanting) => wanting.topics.push((&topic.topic, route.order)),
             None => {
                 if !route.is_parked() {
                     plan.until_allowed = plan.until_allowed.into_iter().chain(usage.until_allowed(&route)).min();
@@ -54,7 +54,7 @@ pub fn plan(due: &[DueTopic], handlers: &dyn Handlers, usage: &Usage, claims_max
                     Admission::Parked { .. } => 0,
                 };
                 let room = room.min(allowed);
-                wanting.push(Wanting { route, usage, room, topics: vec![&topic.topic] });
+                wanting.push(Wanting { topics: vec![(&topic.topic, route.order)], route, usage, room });
             }
         }
     }
@@ -74,11 +74,11 @@ pub fn plan(due: &[DueTopic], handlers: &dyn Handlers, usage: &Usage, claims_max
         plan.ahead |= ahead > 0;
         let (slots, idle) = (share(granted + ahead, &wanting.topics), share(granted, &wanting.topics));
         let lanes = wanting.topics.iter().zip(slots.zip(idle)).filter(|(_, (slots, _))| *slots > 0);
-        plan.lanes.extend(lanes.map(|(topic, (slots, idle))| Lane {
+        plan.lanes.extend(lanes.map(|((topic, order), (slots, idle))| Lane {
             topic: (*topic).into(),
             slots,
             idle,
-            order: wanting.route.order,
+            order: *order,
         }));
     }
     plan
@@ -88,7 +88,7 @@ struct Wanting<'a> {
     route: Route,
     usage: PluginUsage,
     room: usize,
-    topics: Vec<&'a str>,
+    topics: Vec<(&'a str, Order)>,
 }
 
 impl Wanting<'_> {
@@ -106,7 +106,7 @@ impl Wanting<'_> {
 }
 
 /// Splits `slots` evenly among `topics`; the first topics get the remainder.
-fn share(slots: usize, topics: &[&str]) -> impl Iterator<Item = u32> {
+fn share(slots: usize, topics: &[(&str, Order)]) -> impl Iterator<Item = u32> {
     let (each, rest) = (slots / topics.len(), slots % topics.len());
     (0..topics.len()).map(move |index| u32::try_from(each + usize::from(index < rest)).unwrap_or(u32::MAX))
 }

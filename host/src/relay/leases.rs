@@ -84,6 +84,13 @@ impl Leases {
         true
     }
 
+    /// The lease of the call that began under `began`, unless it is lost.
+    pub fn current(&self, began: Held) -> Option<Held> {
+        let held = self.held.lock();
+        let lease = held.get(&began.id).filter(|lease| lease.began_under == began.lease_id)?;
+        Some(Held { lease_id: lease.lease_id, ..began })
+    }
+
     /// When a lease asked for at `asked` is no longer trusted.
     fn trusted_until(&self, asked: Instant) -> Instant {
         asked + self.lease - self.lease / 10

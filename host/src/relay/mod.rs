@@ -7,6 +7,7 @@
 //! lapses declare a sound message `crashed`. Therefore `select!` and timeouts surround waits only.
 
 mod attempt;
+mod checkpoints;
 #[cfg(test)]
 mod fakes;
 mod lanes;
@@ -14,6 +15,7 @@ mod leases;
 mod next;
 mod pace;
 mod plugins;
+mod publishing;
 mod results;
 mod usage;
 mod writer;
@@ -242,6 +244,8 @@ impl Relay {
             running: TaskTracker::new(),
             stopping: CancellationToken::new(),
             max_lapses: self.options.max_lapses,
+            follow_ups: publishing::Room::default(),
+            threads: tokio::runtime::Handle::current(),
             last_life: Arc::new(Semaphore::new(1)),
         };
         Work { attempts: Arc::new(attempts), end, chores }

@@ -148,8 +148,12 @@ impl Gathering {
                 let (released, settled) = batch.into_iter().partition::<Vec<Ready>, _>(|ready| {
                     matches!(ready.settlement.transition, Transition::Released { .. })
                 });
-                for batch in [Batch::of(settled, Statement::Settle), Batch::of(released, Statement::Release)] {
-                    if let Some(locked) = writer.write(batch).await {
+                // Follow-ups need a right that other results do not, and may be refused.
+                let (publishing, plain) = settled.into_iter().partition(|ready| ready.publishing.is_some());
+                let batches =
+                    [(plain, Statement::Settle), (publishing, Statement::Settle), (released, Statement::Release)];
+                for (results, statement) in batches {
+                    if let Some(locked) = writer.write(Batch::of(results, statement)).await {
                         // The reader goes on until this loop has ended.
                         let _ = aside.send(locked);
                     }
@@ -254,7 +258,14 @@ mod tests {
         for _ in 0..count {
             let settlement = Settlement::of(&claim("a", 0), Transition::Delivered);
             let give_up_at = Instant::now() + Duration::from_secs(60);
-            results.hand_over(Ready { settlement, give_up_at, place: results.place().await, alone: None, enough });
+            results.hand_over(Ready {
+                settlement,
+                give_up_at,
+                place: results.place().await,
+                alone: None,
+                publishing: None,
+                enough,
+            });
         }
     }
 }

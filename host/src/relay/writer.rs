@@ -12,6 +12,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
+use super::publishing::Publishing;
 use crate::outage::Outage;
 
 /// A batch that hits a locked row is split into this many parts and retried. A part that has one costs a lock timeout, so 500 take
@@ -27,6 +28,8 @@ pub struct Ready {
     pub place: OwnedSemaphorePermit,
     /// Held by a message on its last life until its result is written: the next such message may kill this relay.
     pub alone: Option<OwnedSemaphorePermit>,
+    /// Some if the result has follow-ups.
+    pub publishing: Option<Publishing>,
     /// Write at once when this many results are ready.
     pub enough: usize,
 }
@@ -81,7 +84,7 @@ impl Writer {
             match self.try_once(&part).await {
                 Ok(()) => {}
                 Err(StoreError::Refused(error)) => match part.settlements.len() {
-                    1 => part.refused(&error),
+                    1 => parts.extend(part.refused(&error)),
                     _ => parts.extend(part.parts()),
                 },
                 // The statement has waited for the lock already.
@@ -125,12 +128,14 @@ pub struct Batch {
 }
 
 /// When to give a result up, and the permits that end with it.
-type Terms = (Instant, OwnedSemaphorePermit, Option<OwnedSemaphorePermit>);
+type Terms = (Instant, OwnedSemaphorePermit, Option<OwnedSemaphorePermit>, Option<Publishing>);
 
 impl Batch {
     pub fn of(ready: Vec<Ready>, statement: Statement) -> Batch {
-        let (settlements, terms) =
-            ready.into_iter().map(|ready| (ready.settlement, (ready.give_up_at, ready.place, ready.alone))).unzip();
+        let (settlements, terms) = ready
+            .into_iter()
+            .map(|ready| (ready.settlement, (ready.give_up_at, ready.place, ready.alone, ready.publishing)))
+            .unzip();
         Batch { statement, settlements, terms, may_be_written: false }
     }
 
@@ -148,12 +153,19 @@ impl Batch {
         parts
     }
 
-    /// Gives its only result up: another try would be refused, too.
-    fn refused(self, error: &str) {
+    /// Gives its only result up: another try would be refused, too. If the result has follow-ups, it answers a failure to write instead.
+    fn refused(mut self, error: &str) -> Option<Batch> {
+        if let ([settlement], [(.., publishing)]) = (&mut self.settlements[..], &mut self.terms[..])
+            && let Some(publishing) = publishing.take()
+        {
+            publishing.refused(settlement, error);
+            return Some(self);
+        }
         for Settlement { id, .. } in self.settlements {
             metrics::counter!("outboxd_settles_unknown_total").increment(1);
             warn!(message.id = %id, "the result of message {id} is refused by the database, so it will be delivered again: {error}");
         }
+        None
     }
 
     fn give_up_what_is_over(&mut self, now: Instant) {
@@ -167,10 +179,10 @@ impl Batch {
     }
 }
 
-/// The database's clock decides when a message is due again, so the relay asks when.
+/// The database's clock decides when a message is due again, or its follow-up is, so the relay asks when.
 fn comes_again(settlement: &Settlement) -> bool {
     let is_retried = matches!(settlement.transition, Transition::Pending { .. } | Transition::Released { .. });
-    is_retried || !settlement.rest.time.is_zero()
+    is_retried || !settlement.rest.time.is_zero() || !settlement.published().is_empty()
 }
 
 /// Counts results that found no row. If it was the first try, another relay has the message. A later try may follow one that was written

@@ -67,6 +67,10 @@ pub(crate) fn schema(answer: Result<crate::Migrated, StoreError>) -> Finding {
     const CHECK: &str = "schema";
     match answer {
         Ok(migrated) if migrated.from == migrated.to => Finding::ok(CHECK, format!("version {}", migrated.to)),
+        Ok(migrated) if migrated.from >= crate::schema::VERSION_MIN => Finding::ok(
+            CHECK,
+            format!("version {}; checkpoints need version {}, by \"outboxd migrate\"", migrated.from, migrated.to),
+        ),
         Ok(migrated) => Finding::fail(
             CHECK,
             format!("version {}, this binary needs {}", migrated.from, migrated.to),

@@ -3,8 +3,8 @@
 //! Relays use [`OutboxStore`], people use [`OutboxAdmin`]. Each database has one folder with its own complete
 //! statements, and one test body for each behaviour runs on all of them (`tests/store`).
 //!
-//! Plugins, HTTP, settings and any INSERT into the outbox table are absent on purpose (`outboxd-client` has the only
-//! INSERT).
+//! Plugins, HTTP and settings are absent on purpose. Producers publish by `outboxd-client`: the store inserts follow-ups
+//! alone.
 
 mod admin;
 mod change;
@@ -25,6 +25,7 @@ mod purge;
 mod refusals;
 mod row;
 mod schema;
+mod sequels;
 mod sqlite;
 mod table;
 mod told;

@@ -3,13 +3,14 @@
 mod admin;
 mod keys;
 mod outbox;
+mod sequels;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU32;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use outboxd_core::{LeaseId, MessageId, PAYLOAD_BYTES_MAX_DEFAULT, State, planted};
+use outboxd_core::{Checkpoint, LeaseId, MessageId, PAYLOAD_BYTES_MAX_DEFAULT, State, planted};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -61,6 +62,7 @@ pub(crate) struct Row {
     delivered_at: Option<i64>,
     dead_at: Option<i64>,
     history: Vec<HistoryEntry>,
+    checkpoint: Option<Checkpoint>,
 }
 
 /// A message for [`MemoryStore::put`].
@@ -115,30 +117,7 @@ impl MemoryStore {
                 return *id;
             }
         }
-        let now = table.now();
-        table.ids += 1;
-        let id = message.id.unwrap_or(MessageId(Uuid::from_u128(u128::from(table.ids))));
-        let row = Row {
-            seq: table.ids,
-            topic: message.topic,
-            key: message.key,
-            payload: message.payload,
-            headers: message.headers,
-            dedup_key: message.dedup_key,
-            state: State::Pending,
-            attempts: 0,
-            available_at: now + milliseconds(message.delay),
-            lease_id: None,
-            lapses: 0,
-            last_error: None,
-            reason: None,
-            expires_at: message.expires.map(|expires| now + milliseconds(expires)),
-            created_at: now,
-            delivered_at: None,
-            dead_at: None,
-            history: Vec::new(),
-        };
-        table.rows.insert(id, row);
+        let id = table.insert(message);
         drop(table);
         self.signal.raise();
         id
@@ -167,6 +146,35 @@ impl Table {
     /// The database's clock. Milliseconds since the epoch.
     fn now(&self) -> i64 {
         EPOCH_MS + milliseconds(self.started.elapsed() + self.ahead)
+    }
+
+    fn insert(&mut self, message: MemoryMessage) -> MessageId {
+        let now = self.now();
+        self.ids += 1;
+        let id = message.id.unwrap_or(MessageId(Uuid::from_u128(u128::from(self.ids))));
+        let row = Row {
+            seq: self.ids,
+            topic: message.topic,
+            key: message.key,
+            payload: message.payload,
+            headers: message.headers,
+            dedup_key: message.dedup_key,
+            state: State::Pending,
+            attempts: 0,
+            available_at: now + milliseconds(message.delay),
+            lease_id: None,
+            lapses: 0,
+            last_error: None,
+            reason: None,
+            expires_at: message.expires.map(|expires| now + milliseconds(expires)),
+            created_at: now,
+            delivered_at: None,
+            dead_at: None,
+            history: Vec::new(),
+            checkpoint: None,
+        };
+        self.rows.insert(id, row);
+        id
     }
 
     /// A lease id that never repeats, and is the same in every run.

@@ -1,7 +1,7 @@
 use outboxd_core::DatabaseKind;
 use tokio::time::timeout;
 
-use crate::schema::Migrated;
+use crate::schema::{Migrated, VERSION_MIN};
 use crate::{StoreError, StoreOptions, connect, postgres, sqlite};
 
 /// Brings the schema to this binary's version in one transaction, so a killed migration leaves nothing behind. If
@@ -21,7 +21,7 @@ pub async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
     }
 }
 
-/// Answers the schema's version and changes nothing. Fails if the schema is older than this binary, or too new for it.
+/// Answers the schema's version and changes nothing. Fails if the schema is too old for this binary, or too new.
 pub async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreError> {
     const AT_MOST: std::time::Duration = std::time::Duration::from_secs(60);
     let work = async {
@@ -31,7 +31,7 @@ pub async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreErro
         }
     };
     let plan = timeout(AT_MOST, work).await.unwrap_or_else(|_| Err(StoreError::late(AT_MOST)))?;
-    if plan.from < plan.to {
+    if plan.from < VERSION_MIN {
         return Err(StoreError::Broken(format!(
             "table {} has schema version {}, this binary needs {}; run \"outboxd migrate\"",
             options.table, plan.from, plan.to

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::{Claim, Held, Lane, LeaseStatus, Settlement};
+use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, Settlement};
 
 use crate::StoreError;
 
@@ -69,11 +69,23 @@ pub trait OutboxStore: Send + Sync {
     /// of `settlements`, which must name each message once. Takes every transition except `Released`. A settlement that
     /// frees its key lets the next message go; in an ordered topic that message gets its turn at once, unless the key
     /// rests.
+    ///
+    /// The follow-ups of delivered messages are published in the same transaction, each message's in their order, and
+    /// their checkpoints go. An error that another try of the follow-ups would meet again is `Refused`.
     async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError>;
 
     /// Gives messages back, due again after the transition's delay: the attempt is not spent, and lapses stay. Answers
     /// in the order of `released`, which must name each message once. Takes `Released` only.
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError>;
+
+    /// Writes a message's checkpoint if its lease is still held, as durably as a settle.
+    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError>;
+
+    /// Reads a message's checkpoint, and whether its lease is still held. A lost lease reads none.
+    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError>;
+
+    /// The statement that gives this role the right to publish follow-ups, if it lacks the right.
+    async fn missing_insert(&self) -> Result<Option<String>, StoreError>;
 
     /// Returns when something may be due, or after `at_most`, and says which. Early returns are harmless. Producers do
     /// not hear of a wait of less than 25 ms, so that they need not notify for it.

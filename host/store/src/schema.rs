@@ -16,8 +16,11 @@ pub(crate) struct Migration {
     pub(crate) text: &'static str,
 }
 
-/// The schema version that this binary needs.
-pub(crate) const VERSION: i64 = 4;
+/// The schema version that this binary migrates to.
+pub(crate) const VERSION: i64 = 5;
+
+/// The oldest schema version that this binary works on. Only checkpoints need a later one.
+pub(crate) const VERSION_MIN: i64 = 4;
 
 /// The schema versions before and after a migration; they are equal if nothing was to do. 0 is an empty database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -39,6 +39,7 @@ pub enum Suite {
 const STORM: &str = "under_faults_every_message_ends";
 const CALM: &str = "without_faults_every_message_ends";
 const POISON: &str = "a_poison_that_kills_its_relay";
+const SEQUELS: &str = "under_faults_each_follow_up";
 const STATEMENT: &str = "store: the statements, and memory";
 
 const fn simulated(
@@ -112,6 +113,9 @@ pub const BUGS: &[Bug] = &[
     sandboxed(31, "a name's addresses are not checked", "egress: connector.rs", "a_name_is_resolved_once", &["egress::a_name_is_resolved_once"]),
     sandboxed(32, "a name is resolved again to connect", "egress: connector.rs", "a_name_is_resolved_once", &["left: 2", "right: 1"]),
     sandboxed(33, "an instance serves again after a trap", "plugin: sandbox/call.rs", "an_instance_that_failed", &["instances::an_instance_that_failed"]),
+    simulated(34, "a retry or a cancel publishes", "core: claim.rs", SEQUELS, &["are not those of its end"]),
+    simulated(35, "a copy is made without a fence", "store: memory", SEQUELS, &["are not those of its end"]),
+    simulated(36, "a checkpoint is saved without a fence", "store: memory", SEQUELS, &["a checkpoint was saved without its lease"]),
 ];
 
 /// Runs `suite`, which is this very program, once for each of its bugs; fails with a list of those that were not found.

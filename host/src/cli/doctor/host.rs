@@ -20,8 +20,14 @@ pub fn examine(config: &Config) -> Vec<Finding> {
 /// Lists the topics that a relay with this plugins folder delivers. Answers nothing without a folder: the relay runs
 /// elsewhere.
 pub fn served(config: &Config) -> Option<Vec<TopicPattern>> {
-    let topics = |manifest: Result<Manifest, _>| manifest.map(|manifest| manifest.topics).unwrap_or_default();
-    config.plugins.is_dir().then(|| each_manifest(config).flat_map(topics).collect())
+    let topics =
+        |manifest: Manifest| manifest.topics.into_iter().chain(manifest.subscriptions.into_iter().map(|to| to.0));
+    config.plugins.is_dir().then(|| each_manifest(config).flatten().flat_map(topics).collect())
+}
+
+/// The key of a manifest in the folder that needs the right to insert messages.
+pub fn inserts_by(config: &Config) -> Option<&'static str> {
+    each_manifest(config).flatten().find_map(|manifest| manifest.inserts_by())
 }
 
 /// Reads the manifest of each plugin in the folder.

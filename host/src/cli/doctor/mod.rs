@@ -23,6 +23,7 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
     // Opening an SQLite file as an outbox changes its journal mode, so a file with a failure is not opened.
     let is_file = DatabaseKind::of(&options.url) == Ok(DatabaseKind::Sqlite);
     if !is_file || findings.iter().all(|finding| finding.verdict != Verdict::Fail) {
+        findings.extend(follow_ups(options.clone(), host::inserts_by(&config)).await);
         findings.extend(messages(options, host::served(&config).as_deref()).await);
     }
     findings.extend(host::examine(&config));
@@ -48,6 +49,19 @@ fn configuration(error: Option<anyhow::Error>) -> Finding {
             Finding::fail("configuration", format!("{error:#}"), "correct it: \"outboxd run\" refuses to start")
         }
     }
+}
+
+/// Reports the right to insert messages, if a manifest's `key` needs it.
+async fn follow_ups(options: StoreOptions, key: Option<&str>) -> Option<Finding> {
+    const CHECK: &str = "follow-ups";
+    let key = key?;
+    let store = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await.ok()?;
+    Some(match store.outbox.missing_insert().await.ok()? {
+        None => Finding::ok(CHECK, "this role may publish them"),
+        Some(grant) => {
+            Finding::fail(CHECK, format!("{key} needs the right to insert messages"), format!("run: {grant}"))
+        }
+    })
 }
 
 /// Reports messages that need a person. Answers nothing if they cannot be counted.

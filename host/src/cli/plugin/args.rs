@@ -69,6 +69,9 @@ pub struct InvokeArgs {
     /// Number of the attempt, as the component sees it
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub attempt: u32,
+    /// Checkpoint of an earlier attempt, for example '{"charge": "ch_1"}'
+    #[arg(long, value_name = "TEXT")]
+    pub saved: Option<String>,
     /// Let the component reach this address too, whatever its manifest and outboxd.toml say, for example
     /// http://127.0.0.1:9000
     #[arg(long, value_name = "HOST", value_parser = HostPattern::parse)]

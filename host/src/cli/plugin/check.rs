@@ -19,6 +19,8 @@ struct Checked {
     exports: Vec<String>,
     imports: Vec<String>,
     topics: Vec<String>,
+    subscribe: Vec<String>,
+    publish: Vec<String>,
     hosts: Vec<String>,
     private_networks: Vec<String>,
     tcp: Vec<String>,
@@ -65,6 +67,8 @@ pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<(
         exports: measured.exports,
         imports: measured.imports,
         topics: manifest.topics.iter().map(ToString::to_string).collect(),
+        subscribe: manifest.subscriptions.iter().map(ToString::to_string).collect(),
+        publish: manifest.publish.iter().map(ToString::to_string).collect(),
         hosts: manifest.grants.hosts.iter().map(ToString::to_string).collect(),
         private_networks: manifest.grants.private_networks.iter().map(ToString::to_string).collect(),
         tcp: manifest.grants.tcp.iter().map(ToString::to_string).collect(),
@@ -86,6 +90,10 @@ pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<(
     output::line(format!("exports   {}", or_nothing(&checked.exports)));
     output::line(format!("imports   {}", or_nothing(&checked.imports)));
     output::line(format!("handles   {}", or_nothing(&checked.topics)));
+    if !checked.subscribe.is_empty() {
+        output::line(format!("gets      copies of {}", checked.subscribe.join(" ")));
+    }
+    output::line(format!("publishes {}", or_nothing(&checked.publish)));
     let tcp = checked.tcp.iter().map(|peer| format!("tcp://{peer}"));
     let reaches: Vec<String> = checked.hosts.iter().cloned().chain(tcp).collect();
     output::line(format!("reaches   {}", or_nothing(&reaches)));

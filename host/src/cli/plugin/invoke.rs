@@ -3,8 +3,8 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::bail;
-use outboxd_core::{Attempt, Claim, LeaseId, Message, MessageId, Order, Outcome, Payload, one_line};
-use serde_json::json;
+use outboxd_core::{Attempt, Claim, Draft, LeaseId, Message, MessageId, Order, Outcome, Payload, one_line};
+use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::AbsentSecrets;
@@ -24,7 +24,7 @@ pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
     let stem = args.file.file_stem().unwrap_or_default().to_string_lossy();
     let topic = args.topic.clone().unwrap_or_else(|| one.manifest.default_topic(&stem).to_owned());
     let claim = claim(&args, topic);
-    let invoked = one.invoke(&claim).await.map_err(anyhow::Error::msg)?;
+    let invoked = one.resume(&claim, args.saved.clone().map(String::into_bytes)).await.map_err(anyhow::Error::msg)?;
     let (word, error, after) = parts(&invoked.outcome);
     if args.json {
         output::json(&json!({
@@ -33,6 +33,8 @@ pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
             "after_ms": after.map(|after| after.as_millis() as u64),
             "requests": invoked.requests,
             "response_excerpt": invoked.response_excerpt,
+            "published": invoked.published.iter().map(published).collect::<Vec<_>>(),
+            "saved": invoked.saved.as_deref().map(String::from_utf8_lossy),
             "cpu_us": invoked.cpu.as_micros() as u64,
             "memory_bytes": invoked.memory_bytes,
         }))?;
@@ -53,8 +55,28 @@ fn print(invoked: &Invoked, word: &str, error: Option<&str>, after: Option<std::
     if let Some(excerpt) = &invoked.response_excerpt {
         output::line(format!("answer    {}", one_line(excerpt, 500)));
     }
+    if let Some(saved) = &invoked.saved {
+        output::line(format!("saved     {}", one_line(&String::from_utf8_lossy(saved), 500)));
+    }
+    for Draft { topic, key, payload, delay, .. } in &invoked.published {
+        let key = key.as_ref().map(|key| format!(", key {key:?}")).unwrap_or_default();
+        let delay =
+            if delay.is_zero() { String::new() } else { format!(", in {}", humantime::format_duration(*delay)) };
+        output::line(format!("publish   {}{key}{delay}: {}", one_line(topic, 255), one_line(payload, 500)));
+    }
     output::line(format!("cpu       {:.2} ms", invoked.cpu.as_secs_f64() * 1000.0));
     output::line(format!("memory    {:.1} MiB", invoked.memory_bytes as f64 / f64::from(1 << 20)));
+}
+
+/// A follow-up with the fields that a golden message expects.
+fn published(draft: &Draft) -> Value {
+    json!({
+        "topic": draft.topic,
+        "key": draft.key,
+        "payload": serde_json::from_str(&draft.payload).unwrap_or_else(|_| Value::from(draft.payload.as_str())),
+        "headers": draft.headers,
+        "delay_ms": draft.delay.as_millis() as u64,
+    })
 }
 
 fn parts(outcome: &Outcome) -> (&'static str, Option<&str>, Option<std::time::Duration>) {

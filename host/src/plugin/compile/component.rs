@@ -6,7 +6,7 @@ use wasmtime::component::Component;
 const PACKAGE: &str = "outboxd:plugin/";
 const HANDLER: &str = "outboxd:plugin/handler@";
 /// The contract's version of this host. Error texts show it.
-const SPEAKS: &str = "1.0";
+const SPEAKS: &str = "1.1";
 const SPEAKS_MAJOR: &str = "1";
 
 /// The host reads no larger component. Bytes.

@@ -7,10 +7,9 @@ use std::sync::Arc;
 use outboxd_core::{Attempt, Claim, LeaseId, Message, MessageId, Order, Outcome, Payload, one_line, safe_text};
 use serde::Deserialize;
 use serde_json::Value;
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::handler::CallControl;
+use super::golden_sequels::{Published, Saved, resumed_at};
 use crate::plugin::egress::{Script, ScriptedReply, SentRequest};
 use crate::plugin::sandbox::{Evidence, Sandbox};
 use crate::plugin::serving::Version;
@@ -21,6 +20,8 @@ use crate::plugin::serving::Version;
 pub struct Golden {
     #[serde(default)]
     message: GoldenMessage,
+    /// The checkpoint of an earlier attempt.
+    saved: Option<Saved>,
     /// The answers to the plugin's requests, in their order. A request beyond the last finds no connection.
     #[serde(default)]
     replies: Vec<ScriptedReply>,
@@ -51,6 +52,10 @@ struct Expected {
     after_ms: Option<u64>,
     /// All requests, in their order.
     requests: Option<Vec<ExpectedRequest>>,
+    /// All follow-ups, in their order.
+    published: Option<Vec<Published>>,
+    /// The last checkpoint of the call.
+    saved: Option<Saved>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -89,9 +94,11 @@ impl Golden {
         let script = Arc::new(Script::new(&self.replies));
         let gateway = version.code.setup.gateway.rehearsal(script.clone());
         let claim = self.claim(version.manifest.default_topic(&version.name));
-        let control = CallControl { stop: CancellationToken::new() };
+        let control = resumed_at(self.saved.as_ref().map(Saved::bytes));
         let report = version.code.call(sandbox, Arc::new(claim), control, Some(gateway)).await?;
         self.compare(&report.verdict.outcome, &script.sent())?;
+        self.expect.published.iter().try_for_each(|expected| Published::compare_all(expected, &report.published))?;
+        self.expect.saved.iter().try_for_each(|expected| expected.compare(report.saved.as_deref()))?;
         if report.verdict.evidence == Evidence::Success {
             version.has_proved_itself();
         }

@@ -88,7 +88,9 @@ impl Loader {
         self.history.lock().await.stamps.clear();
     }
 
-    async fn apply(&self, history: &mut History, looked: Look) -> NextScan {
+    async fn apply(&self, history: &mut History, mut looked: Look) -> NextScan {
+        // Subscribers are known before the first of them serves: the others would miss what is spread meanwhile.
+        self.registry.declared.store(Arc::new(std::mem::take(&mut looked.subscribers)));
         let before = self.registry.set.load_full();
         let newly_skipped = self.problems.skip(&looked.skipped);
         let missing = missing(&self.dir, &looked);

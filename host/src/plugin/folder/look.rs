@@ -8,6 +8,7 @@ use outboxd_core::{TopicPattern, one_line};
 
 use super::builtin::component_of;
 use crate::plugin::compile::{COMPONENT_BYTES_MAX, Content};
+use crate::plugin::serving::Declared;
 
 /// The host reads no larger manifest. Bytes.
 const MANIFEST_BYTES_MAX: u64 = 1 << 20;
@@ -71,6 +72,8 @@ pub(crate) struct Look {
     pub(crate) skipped: BTreeMap<String, String>,
     /// Manifests whose component is missing.
     pub(crate) lone_manifests: Vec<PathBuf>,
+    /// The subscribers that manifests name, whether their plugins load or not.
+    pub(crate) subscribers: Vec<Declared>,
     /// A file changed while it was read: look again soon.
     pub(crate) unstable: bool,
 }
@@ -84,6 +87,7 @@ pub(crate) fn look(dir: &Path, known: &BTreeMap<String, Stamps>) -> io::Result<L
             continue;
         };
         let path = entry.path();
+        look.subscribers.extend(subscriber(&path));
         if !is_plugin(&path) {
             if is_lone_manifest(&path) {
                 look.lone_manifests.push(path);
@@ -142,6 +146,16 @@ pub fn is_plugin(path: &Path) -> bool {
     }
 }
 
+/// The subscriber that a file declares, if it is a manifest.
+fn subscriber(path: &Path) -> Option<Declared> {
+    let name = path.file_name()?.to_str()?.strip_suffix(".toml").filter(|name| !name.starts_with(['.', '_']))?;
+    check_name(name).ok()?;
+    match read_regular(path, MANIFEST_BYTES_MAX) {
+        Ok(bytes) => Declared::read(name, &String::from_utf8_lossy(&bytes)),
+        Err(_) => path.is_file().then(|| Declared::unreadable(name)),
+    }
+}
+
 /// Tells whether a TOML file is a manifest without its component. Other programs may have TOML files in the folder too.
 fn is_lone_manifest(path: &Path) -> bool {
     let is_named_so = path.extension().is_some_and(|extension| extension == "toml")
@@ -152,7 +166,9 @@ fn is_lone_manifest(path: &Path) -> bool {
     let text = read_regular(path, MANIFEST_BYTES_MAX).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     let is_of_a_manifest = |line: &str| {
         let line = line.trim_end();
-        line.starts_with("topics ") || line.starts_with("topics=") || line == "[grants]" || line == "[settings]"
+        ["topics ", "topics=", "subscribe ", "subscribe="].iter().any(|key| line.starts_with(key))
+            || line == "[grants]"
+            || line == "[settings]"
     };
     text.is_some_and(|text| text.lines().any(is_of_a_manifest))
 }

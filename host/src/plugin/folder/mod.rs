@@ -6,6 +6,7 @@
 
 pub(crate) mod builtin;
 mod golden;
+mod golden_sequels;
 mod loader;
 mod look;
 mod missing;
@@ -16,10 +17,12 @@ mod validator;
 mod watch;
 
 pub use golden::{Golden, read_goldens};
+pub(crate) use golden_sequels::resumed_at;
 pub(crate) use loader::Loader;
 pub use look::is_plugin;
 pub(crate) use look::read_one;
 pub(crate) use problems::Problem;
 pub use trust::{MinisignKey, Trust};
+pub use validator::MissingInsert;
 pub(crate) use validator::{Validator, prepare};
 pub use watch::{Watch, try_watching};

@@ -77,6 +77,9 @@ impl Swap {
 fn conflict(plugins: &[Arc<Plugin>]) -> Option<(usize, usize, String)> {
     for (i, a) in plugins.iter().enumerate() {
         for (j, b) in plugins.iter().enumerate().skip(i + 1) {
+            if let Some(error) = owned_subscription(a, b).or_else(|| owned_subscription(b, a)) {
+                return Some((i, j, error));
+            }
             for topic in a.topics() {
                 if let Some(other) = b.topics().find(|other| other.overlaps(topic)) {
                     let (a, b) = (a.file.display(), b.file.display());
@@ -92,6 +95,17 @@ fn conflict(plugins: &[Arc<Plugin>]) -> Option<(usize, usize, String)> {
         }
     }
     None
+}
+
+/// The error if `subscriber` subscribes to a topic of `owner`.
+fn owned_subscription(subscriber: &Plugin, owner: &Plugin) -> Option<String> {
+    subscriber.subscriptions().find_map(|subscription| {
+        let topic = owner.topics().find(|topic| subscription.overlaps(topic))?;
+        let (subscriber, owner) = (subscriber.file.display(), owner.file.display());
+        Some(format!(
+            "\"{subscriber}\" subscribes to \"{subscription}\", and \"{owner}\" owns \"{topic}\"; a topic has an owner or subscribers, so let both subscribe"
+        ))
+    })
 }
 
 /// Logs and counts the plugins that begin to serve, and those that have ended.

@@ -1,6 +1,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use outboxd_core::{RetryPolicy, one_line, planted};
 use tracing::warn;
 
@@ -15,6 +16,9 @@ use crate::plugin::serving::Version;
 /// The errors of one manifest are cut at this length. Characters.
 const ERRORS_CHARS_MAX: usize = 2000;
 
+/// Asks for the statement that gives the relay's role the right to insert messages. It answers none if the role has it.
+pub type MissingInsert = Arc<dyn Fn() -> BoxFuture<'static, Option<String>> + Send + Sync>;
+
 /// The gate between a file and a version that serves. No plugin serves without passing it.
 pub(crate) struct Validator {
     pub(crate) sandbox: Arc<Sandbox>,
@@ -22,6 +26,7 @@ pub(crate) struct Validator {
     pub(crate) trust: Arc<Trust>,
     pub(crate) ceiling: Ceiling,
     pub(crate) default_retry: RetryPolicy,
+    pub(crate) missing_insert: Option<MissingInsert>,
 }
 
 impl Validator {
@@ -64,6 +69,13 @@ impl Validator {
                 let all: Vec<_> = errors.iter().map(ToString::to_string).collect();
                 one_line(&all.join("; "), ERRORS_CHARS_MAX)
             })?;
+        if let (Some(key), Some(ask)) = (manifest.inserts_by(), &self.missing_insert)
+            && let Some(grant) = ask().await
+        {
+            return Err(format!(
+                "{name}.toml: {key} needs a right that the relay's role lacks; run \"{grant}\", and send the relay SIGHUP"
+            ));
+        }
         let (trust, owned, unchecked) = (self.trust.clone(), name.to_string(), content.clone());
         let admitted = tokio::task::spawn_blocking(move || trust.admit(&owned, &unchecked));
         admitted.await.map_err(|error| error.to_string())??;

@@ -3,11 +3,12 @@
 mod grants;
 mod order;
 mod rollout;
+mod topics;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use outboxd_core::{Backoff, Order, Rate, RetryPolicy, TopicPattern};
+use outboxd_core::{Backoff, Order, Rate, RetryPolicy, Subscription, TopicPattern};
 
 pub use self::grants::{Ceiling, Grants, networks, peers};
 pub use self::rollout::Rollout;
@@ -28,7 +29,12 @@ pub enum Profile {
 /// The manifest as meant. A plugin without one takes the topic `NAME`, and is granted nothing.
 #[derive(Clone, Debug)]
 pub struct Manifest {
+    /// The topics that the plugin owns, those of its copies among them.
     pub topics: Vec<TopicPattern>,
+    /// The topics that it gets copies of.
+    pub subscriptions: Vec<Subscription>,
+    /// The topics of its follow-ups, by `grants.publish`.
+    pub publish: Vec<TopicPattern>,
     pub profile: Profile,
     pub grants: Grants,
     pub limits: Limits,
@@ -69,6 +75,12 @@ impl Manifest {
         whole.unwrap_or(name)
     }
 
+    /// The key that makes a relay insert messages for this plugin, if it has one.
+    pub fn inserts_by(&self) -> Option<&'static str> {
+        let keys = [("[grants] publish", self.publish.len()), ("subscribe", self.subscriptions.len())];
+        keys.into_iter().find_map(|(key, topics)| (topics > 0).then_some(key))
+    }
+
     fn read(
         reader: &Reader,
         stem: &str,
@@ -86,8 +98,11 @@ impl Manifest {
         if profile == Profile::Minimal && !grants.tcp.is_empty() {
             reader.section("grants").error("tcp", "the profile \"minimal\" has no sockets; leave `profile` out");
         }
+        let (topics, subscriptions) = topics::handled(reader, stem);
         let manifest = Manifest {
-            topics: topics(reader, stem),
+            topics,
+            subscriptions,
+            publish: topics::granted(&reader.section("grants")),
             profile,
             grants,
             concurrency: reader.section("limits").integer("concurrency", 1..=1000).map(|number| number as usize),
@@ -103,31 +118,6 @@ impl Manifest {
         reader.finish()?;
         Ok(manifest)
     }
-}
-
-/// A manifest names at most this many topics: each is compared with every other.
-const TOPICS_MAX: usize = 100;
-
-fn topics(reader: &Reader, stem: &str) -> Vec<TopicPattern> {
-    let Some(names) = reader.strings("topics") else { return vec![TopicPattern::Exact(stem.into())] };
-    let mut topics: Vec<TopicPattern> = vec![];
-    if names.is_empty() {
-        reader.error("topics", "names no topic; leave it out for the topic of the file's name");
-    }
-    if names.len() > TOPICS_MAX {
-        reader.error("topics", format!("names {} topics; at most {TOPICS_MAX} fit, use \"prefix.*\"", names.len()));
-        return topics;
-    }
-    for name in names {
-        match TopicPattern::parse(&name) {
-            Err(why) => reader.error("topics", why),
-            Ok(topic) => match topics.iter().find(|other| other.overlaps(&topic)) {
-                Some(other) => reader.error("topics", format!("\"{topic}\" and \"{other}\" overlap; keep one")),
-                None => topics.push(topic),
-            },
-        }
-    }
-    topics
 }
 
 fn limits(reader: &Reader, ceiling: &Ceiling) -> Limits {
@@ -150,6 +140,8 @@ fn limits(reader: &Reader, ceiling: &Ceiling) -> Limits {
     limits.requests = count("requests", 10_000, limits.requests);
     limits.requests_at_once = count("requests_at_once", 64, limits.requests_at_once);
     limits.log_lines = count("log_lines", 100_000, limits.log_lines);
+    limits.publishes = count("publishes", 1000, limits.publishes);
+    limits.hops = count("hops", 1_000_000, limits.hops);
     let size = |key: &str, max: u64, default: u64| match reader.size(key) {
         Some(size) if size > max => {
             reader.error(key, format!("at most {} MiB", max >> 20));

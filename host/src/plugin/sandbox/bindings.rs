@@ -5,6 +5,8 @@ wasmtime::component::bindgen!({
     world: "host-side",
     imports: {
         "outboxd:plugin/http.send": async | trappable,
+        "outboxd:plugin/context.save": async | trappable,
+        "outboxd:plugin/context.saved": async | trappable,
         default: trappable,
     },
     exports: { default: async },

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
-use outboxd_core::{Claim, Outcome, Target, planted};
+use outboxd_core::{Claim, Draft, Outcome, Target, planted};
 use tokio_util::sync::CancellationToken;
 use wasmtime::Store;
 
@@ -13,6 +13,7 @@ use super::cpu::CpuMeter;
 use super::guest_code::GuestCode;
 use super::instance::Instance;
 use super::output::CallFacts;
+use super::sequels::Sequels;
 use super::shared::Sandbox;
 use super::threads::panic_text;
 use super::verdict::{Ended, Observations, Verdict, judge};
@@ -28,6 +29,10 @@ pub(crate) struct Report {
     pub(crate) pause_key: Option<Duration>,
     pub(crate) target: Target,
     pub(crate) retry_after: Option<Duration>,
+    /// The follow-ups of a success.
+    pub(crate) published: Vec<Draft>,
+    /// The last checkpoint that the call has read or saved.
+    pub(crate) saved: Option<Vec<u8>>,
     pub(crate) cpu: Duration,
     /// The most memory that the call held. Bytes.
     pub(crate) memory: usize,
@@ -84,9 +89,12 @@ async fn call(
     let facts = CallFacts { plugin: setup.plugin.clone(), claim: Some(claim.clone()) };
     let id = claim.message.id.to_string();
     let headers: Vec<_> = claim.message.headers.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+    // A subscriber sees the topic that it has subscribed to, so that an owner's code serves unchanged.
+    let topic = &*claim.message.topic;
+    let original = setup.subscriptions.iter().find_map(|subscription| subscription.original(&setup.plugin, topic));
     let message = Message {
         id: &id,
-        topic: &claim.message.topic,
+        topic: original.unwrap_or(topic),
         key: claim.message.key.as_deref(),
         payload: claim.message.payload.as_bytes(),
         headers: &headers,
@@ -98,6 +106,7 @@ async fn call(
         Some(gateway) => Instance::new(sandbox, setup, gateway, facts, bounds.clone()),
         None => code.idle.take(sandbox, setup, facts, bounds.clone()),
     };
+    instance.store.data_mut().sequels = Sequels::new(control.checkpoints);
     let ended = {
         let work = async {
             let (store, plugin) = instance.start(&code.code).await?;
@@ -107,7 +116,7 @@ async fn call(
     };
     let allowed = deadline.saturating_duration_since(started);
     let has_answered = planted!(33, true, matches!(ended, Ended::Answered(_)));
-    let report = report(&instance.store, ended, &bounds, code, allowed);
+    let report = report(&mut instance.store, ended, &bounds, code, allowed);
     // An instance that was refused something gets no other message.
     if has_answered && !is_rehearsal && instance.store.data().egress.refusal().is_none() {
         code.idle.put_back(sandbox, instance);
@@ -125,7 +134,7 @@ async fn try_out(sandbox: &Sandbox, code: &GuestCode, cpu: Arc<CpuMeter>) -> Res
     let facts = CallFacts { plugin: setup.plugin.clone(), claim: None };
     let mut instance = Instance::new(sandbox, setup, setup.gateway.clone(), facts, bounds.clone());
     let ended = run(async { instance.start(&code.code).await.map(|_| Ok(())) }, &bounds).await;
-    let report = report(&instance.store, ended, &bounds, code, setup.limits.deadline);
+    let report = report(&mut instance.store, ended, &bounds, code, setup.limits.deadline);
     instance.dispose();
     match report.verdict.outcome {
         Outcome::Fault { error, .. } => Err(format!("it cannot be started: {error}")),
@@ -150,7 +159,14 @@ async fn run(work: impl Future<Output = wasmtime::Result<Result<(), Failure>>>, 
     }
 }
 
-fn report(store: &Store<CallState>, ended: Ended, bounds: &CallBounds, code: &GuestCode, allowed: Duration) -> Report {
+fn report(
+    store: &mut Store<CallState>,
+    ended: Ended,
+    bounds: &CallBounds,
+    code: &GuestCode,
+    allowed: Duration,
+) -> Report {
+    let sequels = std::mem::take(&mut store.data_mut().sequels);
     let state = store.data();
     state.output.finish();
     let seen = Observations {
@@ -158,7 +174,7 @@ fn report(store: &Store<CallState>, ended: Ended, bounds: &CallBounds, code: &Gu
         shortage: state.limiter.shortage,
         refusal: state.egress.refusal(),
         message_is_to_blame: state.egress.message_is_to_blame(),
-        has_asked: state.egress.has_asked() || state.pause_key.is_some(),
+        has_asked: state.egress.has_asked() || state.pause_key.is_some() || sequels.has_saved(),
         failure: state.egress.failure(),
         tail: state.output.tail(),
         allowed,
@@ -171,6 +187,8 @@ fn report(store: &Store<CallState>, ended: Ended, bounds: &CallBounds, code: &Gu
     let mut verdict = judge(ended, &seen, &code.setup.limits);
     state.egress.strike_out(&mut verdict.outcome);
     Report {
+        published: if verdict.outcome == Outcome::Success { sequels.drafts } else { Vec::new() },
+        saved: sequels.checkpoint.map(|checkpoint| checkpoint.bytes),
         verdict,
         http_status,
         response_excerpt,
@@ -256,7 +274,7 @@ mod tests {
             let Ok(code) = code else { continue };
             guests += 1;
             for polls in 1..=POLLS_MAX {
-                let control = CallControl { stop: CancellationToken::new() };
+                let control = CallControl::default();
                 let claim = Arc::new(claim());
                 let call = call(&sandbox, &code, &claim, control, code.meter(), None);
                 if poll_then_drop(call, polls).await {

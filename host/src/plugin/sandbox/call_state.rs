@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outboxd_core::Claim;
+use outboxd_core::{Claim, Subscription};
 use tokio_util::sync::CancellationToken;
 use wasmtime::component::ResourceTable;
 use wasmtime::{StoreContextMut, UpdateDeadline};
@@ -15,6 +15,7 @@ use super::current_call::CurrentCall;
 use super::hoard::{HOARD_BYTES_MAX, hoard_bytes};
 use super::limiter::{MemoryBudget, StoreLimiter};
 use super::output::{CallFacts, GuestOutput};
+use super::sequels::{PublishGrant, Sequels};
 use crate::plugin::egress::{CallEgress, EgressHooks, Gateway};
 use crate::plugin::limits::Limits;
 use crate::plugin::secrets::{Redactor, Secrets};
@@ -35,6 +36,8 @@ pub(crate) struct CallSetup {
     pub(super) settings: Arc<WasiConfigVariables>,
     pub(super) secrets: GrantedSecrets,
     pub(crate) gateway: Arc<Gateway>,
+    pub(super) publish: Arc<PublishGrant>,
+    pub(super) subscriptions: Vec<Subscription>,
 }
 
 /// The secrets of the manifest's grant. Signing finds no other.
@@ -69,6 +72,8 @@ pub(crate) struct CallState {
     pub(super) max_attempts: u32,
     /// The guest's wish that its message's key should rest.
     pub(super) pause_key: Option<Duration>,
+    pub(super) publish: Arc<PublishGrant>,
+    pub(super) sequels: Sequels,
 }
 
 /// The bounds of a call: each ends it from outside.
@@ -139,6 +144,8 @@ impl CallState {
             claim,
             max_attempts: setup.max_attempts,
             pause_key: None,
+            publish: setup.publish.clone(),
+            sequels: Sequels::default(),
         }
     }
 

@@ -9,6 +9,7 @@ use wasmtime::component::Component;
 use super::bindings::HostSidePre;
 use super::call_state::{CallSetup, CallState, GrantedSecrets};
 use super::idle::IdleInstances;
+use super::sequels::PublishGrant;
 use super::shared::Sandbox;
 use crate::plugin::compile::{check_world, memory_at_start, one_line};
 use crate::plugin::limits::{MEMORIES_MAX, TABLE_ELEMENTS_MAX, TABLES_MAX};
@@ -55,6 +56,12 @@ impl GuestCode {
             settings: Arc::new(settings.collect()),
             secrets: GrantedSecrets { names, all: sandbox.secrets.clone() },
             gateway: sandbox.gateway(manifest),
+            publish: Arc::new(PublishGrant {
+                topics: manifest.publish.clone(),
+                limits: manifest.limits.clone(),
+                payload_bytes_max: sandbox.payload_bytes_max,
+            }),
+            subscriptions: manifest.subscriptions.clone(),
         };
         Ok(GuestCode { digest: digest.into(), setup, code, idle: IdleInstances::default(), logged: Mutex::default() })
     }

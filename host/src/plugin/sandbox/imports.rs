@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use outboxd_core::safe_text;
+use outboxd_core::{Checkpoint, safe_text};
 use secrecy::SecretString;
 
 use super::bindings::outboxd::plugin as wit;
@@ -26,7 +26,8 @@ impl wit::context::Host for CallState {
     }
 
     fn idempotency_key(&mut self) -> wasmtime::Result<String> {
-        Ok(self.claim.as_ref().map(|claim| claim.message.id.to_string()).unwrap_or_default())
+        let last = self.sequels.checkpoint.as_ref();
+        Ok(self.claim.as_ref().map(|claim| Checkpoint::idempotency_key(last, claim.message.id)).unwrap_or_default())
     }
 
     fn traceparent(&mut self) -> wasmtime::Result<Option<String>> {
@@ -39,6 +40,21 @@ impl wit::context::Host for CallState {
     fn pause_key(&mut self, for_ms: u64) -> wasmtime::Result<()> {
         self.pause_key = Some(Duration::from_millis(for_ms));
         Ok(())
+    }
+
+    async fn save(&mut self, checkpoint: Vec<u8>) -> wasmtime::Result<()> {
+        Ok(self.sequels.save(checkpoint).await?)
+    }
+
+    async fn saved(&mut self) -> wasmtime::Result<Option<Vec<u8>>> {
+        Ok(self.sequels.saved().await?)
+    }
+}
+
+impl wit::outbox::Host for CallState {
+    fn publish(&mut self, message: wit::outbox::NewMessage) -> wasmtime::Result<()> {
+        let Some(claim) = &self.claim else { wasmtime::bail!("it publishes before it has a message") };
+        Ok(self.sequels.publish(message, &claim.message, &self.publish)?)
     }
 }
 

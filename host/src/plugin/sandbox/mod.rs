@@ -3,7 +3,8 @@
 //! [`guest_code`] links a compiled component. [`call`] takes an [`instance`] of it, hands the message over and waits,
 //! on [`threads`] that the relay does not use. [`call_state`] is the host's side of the call: [`imports`] and
 //! [`sockets`] answer the guest from it, [`limiter`], [`cpu`] and a deadline bound it, and [`output`] logs what the
-//! guest prints. [`verdict`] judges the end. The host names the reason of a fault: the guest cannot.
+//! guest prints. [`sequels`] keeps its follow-ups and its checkpoint. [`verdict`] judges the end.
+//! The host names the reason of a fault: the guest cannot.
 
 mod bindings;
 mod call;
@@ -20,6 +21,7 @@ mod imports;
 mod instance;
 mod limiter;
 mod output;
+mod sequels;
 mod shared;
 mod sockets;
 mod threads;

@@ -8,6 +8,7 @@ use super::bindings::outboxd::plugin::messages::Failure;
 use super::call_state::Interrupt;
 use super::hoard::HOARD_BYTES_MAX;
 use super::limiter::Shortage;
+use super::sequels::Halt;
 use crate::plugin::limits::Limits;
 
 /// The end of a call, before it is judged.
@@ -41,7 +42,7 @@ pub(crate) struct Observations {
     pub(crate) shortage: Option<Shortage>,
     /// The last thing that the host refused.
     pub(crate) refusal: Option<String>,
-    /// The guest asked anybody outside, or asked the host to let its key rest.
+    /// The guest asked anybody outside, saved a checkpoint, or asked the host to let its key rest.
     pub(crate) has_asked: bool,
     /// The message caused every refusal: another one would have passed.
     pub(crate) message_is_to_blame: bool,
@@ -117,6 +118,15 @@ fn failed(error: &wasmtime::Error, seen: &Observations, limits: &Limits) -> Verd
                 seen,
                 format!("spent its CPU budget of {} (limits.cpu){}", human(limits.cpu), failed_function(error)),
             ),
+        };
+    }
+    if let Some(halt) = error.downcast_ref::<Halt>() {
+        let error = halt.to_string();
+        return match halt {
+            Halt::Denied(_) => plugin_fault(Reason::Denied, seen, error),
+            Halt::TooManyHops(_) => without_evidence(Outcome::Refused { reason: Reason::Denied, error }),
+            Halt::Unavailable(_) => host_fault(Reason::Overload, error),
+            Halt::LeaseLost => interrupted(),
         };
     }
     if let Some(error) = error.downcast_ref::<PoolConcurrencyLimitError>() {

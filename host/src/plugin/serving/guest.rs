@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use outboxd_core::{Blame, Claim, Outcome, Reason};
+use outboxd_core::{Blame, Claim, FollowUp, Outcome, Reason};
 use tokio::runtime::Handle;
 
 use super::version::Version;
@@ -42,6 +42,8 @@ impl Guest {
                     pause_key: report.pause_key,
                     target: report.target,
                     retry_after: report.retry_after,
+                    follow_ups: report.published.into_iter().map(FollowUp::New).collect(),
+                    has_checkpoint: report.saved.is_some(),
                 };
                 (handled, evidence)
             }

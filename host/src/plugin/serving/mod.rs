@@ -2,11 +2,12 @@
 //!
 //! [`registry`] routes a topic to the [`version`] that takes it, and [`guest`] hands its messages over. A [`canary`]
 //! gets a share of them until its [`trial`] ends. The health of a version decides whether a fault was its own or its
-//! message's.
+//! message's. A topic without an owner may have [`subscribers`].
 
 mod canary;
 mod guest;
 mod registry;
+mod subscribers;
 mod trial;
 mod usage;
 mod version;
@@ -14,6 +15,7 @@ mod version;
 pub(crate) use canary::Canary;
 pub(crate) use guest::Guest;
 pub(crate) use registry::{Plugin, PluginSet, Registry};
+pub(crate) use subscribers::Declared;
 pub(crate) use trial::Trial;
 pub(crate) use usage::count_reload;
 pub(crate) use version::Version;

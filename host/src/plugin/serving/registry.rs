@@ -1,14 +1,15 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
-use outboxd_core::{RetryPolicy, TopicPattern};
+use outboxd_core::{Admission, RetryPolicy, Spreading, Subscription, TopicPattern};
 use parking_lot::Mutex;
 
 use super::canary::{Canary, CanaryHandler};
 use super::guest::Guest;
+use super::subscribers::{Declared, SPREADER, Spreader, spreading};
 use super::trial::Decision;
 use super::usage::count_reload;
 use super::version::Version;
@@ -35,6 +36,12 @@ impl Plugin {
         let fresh = self.canary.iter().flat_map(|canary| &canary.version.manifest.topics);
         self.version.manifest.topics.iter().chain(fresh)
     }
+
+    /// The subscriptions of the version that serves, and of its canary.
+    pub(crate) fn subscriptions(&self) -> impl Iterator<Item = &Subscription> {
+        let fresh = self.canary.iter().flat_map(|canary| &canary.version.manifest.subscriptions);
+        self.version.manifest.subscriptions.iter().chain(fresh)
+    }
 }
 
 /// All plugins that serve. A reload builds a new set and swaps it in; calls under way keep the version they began on.
@@ -53,6 +60,8 @@ impl PluginSet {
 /// The plugins that serve at the moment, and the versions that were sent back.
 pub(crate) struct Registry {
     pub(crate) set: ArcSwap<PluginSet>,
+    /// The subscribers that the folder's manifests name.
+    pub(crate) declared: ArcSwap<Vec<Declared>>,
     /// Held while a new set is made from the one that serves.
     pub(crate) changing: Mutex<()>,
     /// By plugin: the digest of the version that was sent back, and the reason.
@@ -61,19 +70,28 @@ pub(crate) struct Registry {
     dir: PathBuf,
     sandbox: Arc<Sandbox>,
     default_concurrency: usize,
+    default_policy: Arc<RetryPolicy>,
 }
 
 impl Registry {
     /// An empty registry for the plugins in `dir`.
-    pub(crate) fn new(dir: PathBuf, sandbox: Arc<Sandbox>, cache: Arc<Cache>, default_concurrency: usize) -> Self {
+    pub(crate) fn new(
+        dir: PathBuf,
+        sandbox: Arc<Sandbox>,
+        cache: Arc<Cache>,
+        default_concurrency: usize,
+        default_policy: RetryPolicy,
+    ) -> Self {
         Registry {
             set: ArcSwap::default(),
+            declared: ArcSwap::default(),
             changing: Mutex::default(),
             sent_back: Mutex::default(),
             cache,
             dir,
             sandbox,
             default_concurrency,
+            default_policy: Arc::new(default_policy),
         }
     }
 
@@ -118,6 +136,22 @@ impl Registry {
         })
     }
 
+    /// The route of a topic that has subscribers.
+    fn spread(&self, topic: &str, set: &PluginSet) -> Option<Route> {
+        let serving: Vec<&Version> = set.plugins.iter().map(|plugin| &*plugin.version).collect();
+        let Spreading { copies, order } = spreading(topic, &serving, &self.declared.load())?;
+        Some(Route {
+            plugin: SPREADER.into(),
+            handler: Arc::new(Spreader(copies)),
+            policy: self.default_policy.clone(),
+            concurrency: self.default_concurrency.max(1),
+            order,
+            spacing: Duration::ZERO,
+            rate: None,
+            admission: Admission::Open,
+        })
+    }
+
     /// Ends a trial: the canary takes over, or is sent back until its file changes.
     fn end_trial(&self, canary: &Arc<Canary>, decision: Decision) {
         let _one_at_a_time = self.changing.lock();
@@ -157,7 +191,7 @@ impl Handlers for Registry {
         let set = self.set.load();
         let serves =
             |plugin: &&Arc<Plugin>| plugin.version.manifest.topics.iter().any(|pattern| pattern.matches(topic));
-        let plugin = set.plugins.iter().find(serves)?;
+        let Some(plugin) = set.plugins.iter().find(serves) else { return self.spread(topic, &set) };
         Some(Route {
             plugin: plugin.version.name.clone(),
             handler: plugin.handler.clone(),
@@ -171,6 +205,8 @@ impl Handlers for Registry {
     }
 
     fn plugins(&self) -> usize {
-        self.set.load().plugins.len()
+        let plugins = &self.set.load().plugins;
+        let spreads = plugins.iter().any(|plugin| plugin.subscriptions().next().is_some());
+        plugins.len() + usize::from(spreads)
     }
 }

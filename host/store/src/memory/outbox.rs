@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::{
-    Attempt, Claim, HISTORY_ENTRIES_MAX, Held, LAPSED_ERROR, Lane, LeaseStatus, Message, MessageId, Order, Payload,
-    Reason, Settlement, State, planted,
+    Attempt, Checkpoint, Claim, HISTORY_ENTRIES_MAX, Held, LAPSED_ERROR, Lane, LeaseStatus, Message, MessageId, Order,
+    Payload, Reason, Settlement, State, planted,
 };
 
 use super::{MemoryStore, Row, is_live};
 use crate::change::Change;
 use crate::claiming::{Claims, by_kind, claim};
 use crate::row::milliseconds;
+use crate::sequels::Sequels;
 use crate::told::Told;
 use crate::turns::{Look, end_turns, ended};
 use crate::{Claimed, Due, OutboxStore, StoreError, Wake};
@@ -55,7 +56,7 @@ impl OutboxStore for MemoryStore {
     async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
         let changes = Change::settles(settlements, self.on_delivered)?;
         let statuses = self.apply(settlements, changes, |row| row.lapses = planted!(14, row.lapses, 0));
-        if end_turns(settlements) {
+        if end_turns(settlements) || settlements.iter().any(|settlement| !settlement.published().is_empty()) {
             self.signal.raise();
         }
         Ok(statuses)
@@ -64,6 +65,25 @@ impl OutboxStore for MemoryStore {
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
         let changes = Change::releases(released)?;
         Ok(self.apply(released, changes, |row| row.attempts = row.attempts.saturating_sub(planted!(17, 0, 1))))
+    }
+
+    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
+        let mut table = self.table();
+        let row = planted!(36, table.rows.get_mut(&held.id), table.held(held.id, held.lease_id));
+        let Some(row) = row else { return Ok(LeaseStatus::Lost) };
+        row.checkpoint = Some(checkpoint.clone());
+        Ok(LeaseStatus::Held)
+    }
+
+    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
+        Ok(match self.table().held(held.id, held.lease_id) {
+            Some(row) => (LeaseStatus::Held, row.checkpoint.clone()),
+            None => (LeaseStatus::Lost, None),
+        })
+    }
+
+    async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
+        Ok(None)
     }
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {
@@ -123,6 +143,7 @@ impl MemoryStore {
     fn apply(&self, asked: &[Settlement], changes: Vec<Change>, also: impl Fn(&mut Row)) -> Vec<LeaseStatus> {
         let mut table = self.table();
         let now = table.now();
+        table.write_sequels(Sequels::of(asked));
         let (mut held, mut changed) = (Vec::new(), Vec::new());
         for change in changes {
             let row = planted!(1..=4, table.held_by_a_wrong_fence(&change), table.held(change.id, change.lease_id));

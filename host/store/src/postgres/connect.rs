@@ -19,12 +19,13 @@ use crate::table::Names;
 use crate::wake::Signal;
 use crate::{Notify, OnDelivered, Pooler, StoreError, StoreOptions};
 
-/// The outbox in PostgreSQL. Three groups of connections keep slow claims and people's commands from delaying settles
-/// and renewals; the listener and the vacuum have one connection each.
+/// The outbox in PostgreSQL. Groups of connections keep slow claims, handlers' checkpoints and people's commands from
+/// delaying settles and renewals; the listener and the vacuum have one connection each.
 pub(crate) struct Postgres {
     pub(crate) sql: Statements,
     pub(crate) claims: Group,
     pub(crate) settles: Group,
+    pub(crate) checkpoints: Group,
     pub(crate) people: Group,
     /// Whether statements are prepared by name, once per connection. A pooler would mix the names up.
     pub(crate) prepared: bool,
@@ -51,6 +52,7 @@ impl Postgres {
             sql: Statements::new(&Names::postgres(&options.table)),
             claims: Group::new(options, &way, &looked, Purpose::Claims)?,
             settles: Group::new(options, &way, &looked, Purpose::Settles)?,
+            checkpoints: Group::new(options, &way, &looked, Purpose::Checkpoints)?,
             people: Group::new(options, &way, &looked, Purpose::People)?,
             prepared: options.pooler == Pooler::None,
             payload_max: i64::try_from(options.payload_max).unwrap_or(i64::MAX),

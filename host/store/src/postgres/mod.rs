@@ -9,6 +9,7 @@ mod migrate;
 mod notices;
 mod outbox;
 mod past_refused;
+mod sequels;
 mod session;
 mod settings;
 mod turns;
@@ -24,6 +25,7 @@ crate::table::statements! {
     claim_by_key read_turns write_turns free_discarded keys skip_key resume_key ordered_topics unorder spaced
     sleep awake
     list show stats redrive redrive_ids discard discard_ids retry_now retry_now_ids purge_delivered purge_dead pause resume ping
+    publish_copies publish_drafts save saved forget_checkpoints missing_insert
     versions applied record
     vacuum vacuum_pages
     columns outdated row_security sequence doctor_server doctor_table oldest_snapshot

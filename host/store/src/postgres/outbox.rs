@@ -3,7 +3,7 @@ use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::{Claim, Held, KEY_FAILURES_MAX, Lane, LeaseStatus, Order, Settlement, planted};
+use outboxd_core::{Checkpoint, Claim, Held, KEY_FAILURES_MAX, Lane, LeaseStatus, Order, Settlement, planted};
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgRow;
 use uuid::Uuid;
@@ -13,6 +13,7 @@ use super::{Postgres, claimed};
 use crate::change::{Change, DELETED, only_deletes};
 use crate::claiming::{Claims, by_kind, claim};
 use crate::row::{DueRow, HeldRow, fence, in_order, milliseconds, of_lanes, statuses};
+use crate::sequels::{Sequels, lease_status, saved};
 use crate::turns::{Look, end_turns, window};
 use crate::{Claimed, Due, OnDelivered, OutboxStore, StoreError, Wake};
 
@@ -55,20 +56,21 @@ impl OutboxStore for Postgres {
     }
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
+        let sequels = Sequels::of(settlements);
         let settled = if settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered)) {
-            self.delete(settlements).await
+            self.delete(settlements, &sequels).await
         } else {
-            self.settle_any(settlements, Change::settles(settlements, self.on_delivered)?).await
+            self.settle_any(settlements, Change::settles(settlements, self.on_delivered)?, &sequels).await
         };
         let rows = match settled {
             Err(StoreError::Refused(error)) => {
                 let changes = self.plain(Change::settles(settlements, OnDelivered::Keep)?, &error).await?;
-                self.settle_any(settlements, changes).await?
+                self.settle_any(settlements, changes, &sequels).await?
             }
-            settled => settled?,
+            settled => settled.map_err(|error| sequels.refusal(error))?,
         };
         self.made_dead(rows.len() as u64);
-        if end_turns(settlements) {
+        if end_turns(settlements) || sequels.publishes() {
             self.signal.raise();
         }
         statuses(settlements.iter().map(fence), rows)
@@ -84,6 +86,25 @@ impl OutboxStore for Postgres {
         };
         self.made_dead(rows.len() as u64);
         statuses(released.iter().map(fence), rows)
+    }
+
+    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
+        let query = sqlx::query(AssertSqlSafe(self.sql.save.clone())).persistent(self.prepared);
+        let query = query.bind(held.id.0).bind(held.lease_id.0).bind(checkpoint.to_column());
+        let rows = self.checkpoints.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected();
+        self.made_dead(rows);
+        Ok(lease_status(rows))
+    }
+
+    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
+        let query = sqlx::query_scalar(AssertSqlSafe(self.sql.saved.clone())).persistent(self.prepared);
+        let query = query.bind(held.id.0).bind(held.lease_id.0);
+        self.checkpoints.run(move |connection| Box::pin(query.fetch_optional(connection))).await.map(saved)
+    }
+
+    async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
+        let query = sqlx::query_scalar(AssertSqlSafe(self.sql.missing_insert.clone())).persistent(false);
+        self.people.run(move |connection| Box::pin(query.fetch_optional(connection))).await
     }
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {
@@ -186,32 +207,28 @@ impl Postgres {
         &self,
         settlements: &[Settlement],
         changes: Vec<Change>,
+        sequels: &Sequels,
     ) -> Result<Vec<HeldRow<Uuid>>, StoreError> {
         let only_updates = changes.iter().all(|change| change.state != DELETED);
         let is_simple = only_updates && settlements.iter().all(|settlement| !settlement.has_key);
         let sql = if is_simple { &self.sql.settle_update_keyless } else { &self.sql.settle };
         let (changes, sql, prepared) = (Columns::from(changes), AssertSqlSafe(sql.clone()), self.prepared);
-        self.settles
-            .run(move |connection| {
-                let query = sqlx::query_as(sql)
-                    .persistent(prepared)
-                    .bind(changes.ids)
-                    .bind(changes.lease_ids)
-                    .bind(changes.states);
-                let query =
-                    query.bind(changes.after_ms).bind(changes.reasons).bind(changes.errors).bind(changes.entries);
-                if is_simple {
-                    return Box::pin(query.fetch_all(connection));
-                }
-                let query = query.bind(changes.frees_key).bind(changes.rest_ms);
-                let query = query.bind(changes.causes).bind(changes.key_failures).bind(changes.in_order);
-                Box::pin(query.fetch_all(connection))
-            })
-            .await
+        self.with_sequels(sequels, move |connection| {
+            let query =
+                sqlx::query_as(sql).persistent(prepared).bind(changes.ids).bind(changes.lease_ids).bind(changes.states);
+            let query = query.bind(changes.after_ms).bind(changes.reasons).bind(changes.errors).bind(changes.entries);
+            if is_simple {
+                return Box::pin(query.fetch_all(connection));
+            }
+            let query = query.bind(changes.frees_key).bind(changes.rest_ms);
+            let query = query.bind(changes.causes).bind(changes.key_failures).bind(changes.in_order);
+            Box::pin(query.fetch_all(connection))
+        })
+        .await
     }
 
     /// Settles what is only deleted; answers which of the leases were held.
-    async fn delete(&self, settlements: &[Settlement]) -> Result<Vec<HeldRow<Uuid>>, StoreError> {
+    async fn delete(&self, settlements: &[Settlement], sequels: &Sequels) -> Result<Vec<HeldRow<Uuid>>, StoreError> {
         let mut settlements: Vec<&Settlement> = settlements.iter().collect();
         settlements.sort_unstable_by_key(|settlement| settlement.id);
         let (ids, lease_ids): (Vec<Uuid>, Vec<Uuid>) =
@@ -221,16 +238,15 @@ impl Postgres {
         });
         let sql = if in_order.is_some() { &self.sql.settle_delete } else { &self.sql.settle_delete_keyless };
         let (sql, prepared) = (AssertSqlSafe(sql.clone()), self.prepared);
-        self.settles
-            .run(move |connection| {
-                let query = sqlx::query_as(sql).persistent(prepared).bind(ids).bind(lease_ids);
-                let query = match in_order {
-                    Some(in_order) => query.bind(in_order),
-                    None => query,
-                };
-                Box::pin(query.fetch_all(connection))
-            })
-            .await
+        self.with_sequels(sequels, move |connection| {
+            let query = sqlx::query_as(sql).persistent(prepared).bind(ids).bind(lease_ids);
+            let query = match in_order {
+                Some(in_order) => query.bind(in_order),
+                None => query,
+            };
+            Box::pin(query.fetch_all(connection))
+        })
+        .await
     }
 }
 

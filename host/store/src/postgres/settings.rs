@@ -26,6 +26,7 @@ const SETTLE_LOCK_TIMEOUT: Duration = Duration::from_millis(150);
 pub(super) enum Purpose {
     Claims,
     Settles,
+    Checkpoints,
     People,
     Vacuum,
 }
@@ -88,6 +89,7 @@ pub(super) fn settings(options: &StoreOptions, purpose: Purpose) -> Vec<(&'stati
             // of their ids: a deadlock.
             ("enable_bitmapscan", "off"),
         ],
+        Purpose::Checkpoints => &[("plan_cache_mode", "force_generic_plan"), ("enable_seqscan", "off")],
         // People's questions differ: a plan for any state would read the whole table to find no dead letter.
         Purpose::People => &[("plan_cache_mode", "force_custom_plan")],
         // A vacuum that is skipped because another one runs is worth no warning.

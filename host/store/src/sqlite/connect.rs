@@ -42,6 +42,8 @@ pub(crate) struct Sqlite {
     pub(crate) refusals: Refusals,
     pub(crate) left: Left,
     pub(crate) unarranged: AtomicU32,
+    /// Held while a checkpoint is written, so that a settle waits behind one of them at most.
+    pub(crate) saving: tokio::sync::Mutex<()>,
 }
 
 impl Sqlite {
@@ -69,6 +71,7 @@ impl Sqlite {
             refusals: Refusals::default(),
             left: Left::default(),
             unarranged: AtomicU32::new(0),
+            saving: tokio::sync::Mutex::default(),
         })
     }
 

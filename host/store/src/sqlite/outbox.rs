@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::{Claim, Held, Lane, LeaseId, LeaseStatus, Order, Settlement};
+use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseId, LeaseStatus, Order, Settlement};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Connection};
 use tracing::warn;
@@ -14,6 +14,7 @@ use super::turns::{FAILURES_MAX, arrange_keys, lanes_json};
 use crate::change::{Change, only_deletes};
 use crate::claiming::{Claims, by_kind, claim};
 use crate::row::{ClaimRow, DueRow, HeldRow, fence, in_order, milliseconds, of_lanes, statuses};
+use crate::sequels::{Sequels, lease_status, saved};
 use crate::told::Told;
 use crate::turns::{Look, end_turns, ended, slots_max, window};
 use crate::{Claimed, Due, OnDelivered, OutboxStore, StoreError, Wake};
@@ -45,9 +46,9 @@ impl OutboxStore for Sqlite {
     }
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        let ended = ended(settlements);
+        let (ended, sequels) = (ended(settlements), Sequels::of(settlements));
         let only_deletes = settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered));
-        if !end_turns(settlements) && only_deletes {
+        if !end_turns(settlements) && only_deletes && !sequels.publishes() {
             match self.delete_all(settlements).await {
                 Ok(true) => return Ok(vec![LeaseStatus::Held; settlements.len()]),
                 // The statements below find the rows that cannot be deleted.
@@ -57,15 +58,16 @@ impl OutboxStore for Sqlite {
         }
         let statements = vec![self.sql.settle.clone(), self.sql.settle_delete.clone()];
         let changes = Change::settles(settlements, self.on_delivered)?;
-        let rows = match self.change_held(&changes, statements.clone(), &ended).await {
+        let rows = match self.change_held(&changes, statements.clone(), &ended, &sequels).await {
             Err(StoreError::Refused(error)) => {
-                self.refusals.tell("a delivered message cannot be deleted and is kept", &error);
                 let changes = Change::settles(settlements, OnDelivered::Keep)?;
-                self.change_held(&changes, statements, &ended).await?
+                let rows = self.change_held(&changes, statements, &ended, &sequels).await?;
+                self.refusals.tell("a delivered message cannot be deleted and is kept", &error);
+                rows
             }
-            rows => rows?,
+            rows => rows.map_err(|error| sequels.refusal(error))?,
         };
-        if end_turns(settlements) {
+        if end_turns(settlements) || sequels.publishes() {
             self.signal.raise();
         }
         statuses(settlements.iter().map(fence), rows)
@@ -73,8 +75,25 @@ impl OutboxStore for Sqlite {
 
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
         let changes = Change::releases(released)?;
-        let rows = self.change_held(&changes, vec![self.sql.release.clone()], &[]).await?;
+        let rows = self.change_held(&changes, vec![self.sql.release.clone()], &[], &Sequels::default()).await?;
         statuses(released.iter().map(fence), rows)
+    }
+
+    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
+        let query = sqlx::query(AssertSqlSafe(self.sql.save.clone()));
+        let query = query.bind(held.id.to_string()).bind(lease_text(held.lease_id)).bind(checkpoint.to_column());
+        let _its_turn = self.saving.lock().await;
+        Ok(lease_status(self.write(move |connection| Box::pin(query.execute(connection))).await?.rows_affected()))
+    }
+
+    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
+        let query = sqlx::query_scalar(AssertSqlSafe(self.sql.saved.clone()));
+        let query = query.bind(held.id.to_string()).bind(lease_text(held.lease_id));
+        self.read(move |connection| Box::pin(query.fetch_optional(connection))).await.map(saved)
+    }
+
+    async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
+        Ok(None)
     }
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {
@@ -168,22 +187,27 @@ impl Sqlite {
     }
 
     /// Runs `statements` on `changes` in one transaction, in which the next messages of keys get the turns that end in
-    /// the lanes `ended`. Answers which of the leases were held.
+    /// the lanes `ended`, and the sequels are written. Answers which of the leases were held.
     async fn change_held(
         &self,
         changes: &[Change],
         statements: Vec<Arc<str>>,
         ended: &[Lane],
+        sequels: &Sequels,
     ) -> Result<Vec<HeldRow<String>>, StoreError> {
         let told = changes.iter().filter(|change| change.tells_key());
         let mut told: HashMap<String, Told<String>> =
             told.map(|change| (change.id.to_string(), Told::of(change.id.to_string(), change))).collect();
         let (changes, sql, ended) = (json(changes), self.sql.clone(), ended.to_vec());
+        let sequels = super::sequels::statements(&sql, sequels);
         self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
                 let held = sqlx::query_as(AssertSqlSafe(sql.held.clone())).bind(changes.clone());
                 let rows: Vec<HeldRow<String>> = held.fetch_all(&mut *transaction).await?;
+                for (statement, rows) in sequels {
+                    sqlx::query(AssertSqlSafe(statement)).bind(rows).execute(&mut *transaction).await?;
+                }
                 let keyed: HashSet<&str> = rows.iter().filter_map(HeldRow::id_of_keyed).collect();
                 told.retain(|id, _| keyed.contains(&**id));
                 if !told.is_empty() {
@@ -201,7 +225,7 @@ impl Sqlite {
 }
 
 /// The lease id as the claim wrote it: hexadecimal digits without hyphens.
-fn lease_text(lease_id: LeaseId) -> String {
+pub(super) fn lease_text(lease_id: LeaseId) -> String {
     lease_id.0.simple().to_string()
 }
 

@@ -6,6 +6,7 @@
 mod look;
 mod misbehave;
 mod reach;
+mod sequels;
 
 use serde_json::Value;
 
@@ -58,6 +59,11 @@ impl Guest for Verbs {
             "look-up" => Err(reach::look_up(&order)),
             "tcp-kept" => Err(reach::tcp_kept(&order)),
             "listen" => Err(reach::listen(&order)),
+
+            "publish" => sequels::publish(&order),
+            "loop" => sequels::forward(&message, &message.topic),
+            "save" => sequels::save_many(order.number("times", 1), order.number("bytes", 1)),
+            "steps" => sequels::steps(&message, &order),
 
             "echo" => Err(look::message(&message)),
             "context" => Err(look::context()),

@@ -1,0 +1,149 @@
+//! Follow-ups: messages that are published in the transaction that marks another one delivered.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::de::IgnoredAny;
+
+use crate::{Message, one_line};
+
+/// The header of a subscriber's copy that holds the id of the original.
+pub const ORIGINAL_HEADER: &str = "outboxd-original";
+/// The header of a handler's message that holds the id of the message that was handled.
+const CAUSE_HEADER: &str = "outboxd-cause";
+/// The header that counts the handlers between a producer's message and this one.
+const HOPS_HEADER: &str = "outboxd-hops";
+const TRACE_HEADER: &str = "traceparent";
+
+/// The longest topic and the longest key of a handler's message: every database indexes those. Bytes.
+const NAME_BYTES_MAX: usize = 255;
+/// The names and values of a handler's message's headers together. Bytes.
+const HEADERS_BYTES_MAX: usize = 64 << 10;
+
+/// A message that shares the fate of another one's success. The store gives it its id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FollowUp {
+    /// The delivered message once more, for a subscriber: the same key, payload, headers, age and expiry.
+    Copy { topic: String },
+    /// A message of a handler.
+    New(Draft),
+}
+
+/// A message that a handler publishes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Draft {
+    pub topic: String,
+    pub key: Option<String>,
+    /// JSON.
+    pub payload: String,
+    pub headers: BTreeMap<String, String>,
+    pub delay: Duration,
+}
+
+impl Draft {
+    /// Refuses a message that a table would not take, or no relay deliver; the error names the wrong field.
+    pub fn check(&self, payload_bytes_max: u64) -> Result<(), String> {
+        if self.topic.is_empty() {
+            return Err("the topic is empty".into());
+        }
+        for (field, text) in [("topic", self.topic.as_str()), ("key", self.key.as_deref().unwrap_or_default())] {
+            if text.len() > NAME_BYTES_MAX {
+                return Err(format!("the {field} has {} bytes; at most {NAME_BYTES_MAX} fit", text.len()));
+            }
+            if text.contains('\0') {
+                return Err(format!("the {field} {text:?} contains a NUL"));
+            }
+        }
+        if self.headers_bytes() > HEADERS_BYTES_MAX {
+            return Err(format!("the headers have {} bytes; at most {HEADERS_BYTES_MAX} fit", self.headers_bytes()));
+        }
+        if let Some((name, _)) = self.headers.iter().find(|(name, value)| name.contains('\0') || value.contains('\0')) {
+            return Err(format!("the header {:?} contains a NUL", one_line(name, 80)));
+        }
+        if self.payload.len() as u64 > payload_bytes_max {
+            let bytes = self.payload.len();
+            return Err(format!("the payload has {bytes} bytes, more than the {payload_bytes_max} of payload_max"));
+        }
+        let parsed = serde_json::from_str::<IgnoredAny>(&self.payload);
+        parsed.map(drop).map_err(|error| format!("the payload is not JSON: {error}"))
+    }
+
+    /// Adds the headers that tie the message to its cause, whatever the handler wrote there. The error says that the
+    /// chain of messages would have more than `hops_max` hops.
+    pub fn caused_by(mut self, cause: &Message, hops_max: u32) -> Result<Draft, String> {
+        let before = cause.headers.iter().find(|(name, _)| name == HOPS_HEADER);
+        let before: u32 = before.and_then(|(_, hops)| hops.parse().ok()).unwrap_or(0);
+        if before >= hops_max {
+            return Err(format!(
+                "this message follows {before} others in a chain, which may be a loop; end the loop, or raise limits.hops"
+            ));
+        }
+        self.headers.remove(ORIGINAL_HEADER);
+        self.headers.insert(CAUSE_HEADER.into(), cause.id.to_string());
+        self.headers.insert(HOPS_HEADER.into(), (before + 1).to_string());
+        let is_trace = |name: &String| name.eq_ignore_ascii_case(TRACE_HEADER);
+        if !self.headers.keys().any(is_trace) {
+            self.headers.extend(cause.headers.iter().find(|(name, _)| is_trace(name)).cloned());
+        }
+        Ok(self)
+    }
+
+    /// The size of its payload and headers. Bytes.
+    pub fn bytes(&self) -> usize {
+        self.payload.len() + self.headers_bytes()
+    }
+
+    fn headers_bytes(&self) -> usize {
+        self.headers.iter().map(|(name, value)| name.len() + value.len()).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{MessageId, Payload};
+
+    fn draft() -> Draft {
+        Draft { topic: "invoice".into(), payload: "{}".into(), ..Draft::default() }
+    }
+
+    fn pairs<T: FromIterator<(String, String)>>(pairs: &[(&str, &str)]) -> T {
+        pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    }
+
+    fn cause(headers: &[(&str, &str)]) -> Message {
+        let (id, payload) = (MessageId(uuid::Uuid::nil()), Payload::Bytes(vec![]));
+        Message { id, topic: "order".into(), key: None, payload, headers: pairs(headers), created_at_ms: 0 }
+    }
+
+    #[test]
+    fn a_wrong_field_is_named() {
+        assert_eq!(draft().check(2), Ok(()));
+        for (wrong, words) in [
+            (Draft { topic: String::new(), ..draft() }, "topic is empty"),
+            (Draft { topic: "a".repeat(256), ..draft() }, "topic has 256 bytes"),
+            (Draft { key: Some("a\0".into()), ..draft() }, "key \"a\\0\" contains a NUL"),
+            (Draft { headers: pairs(&[("a", "\0")]), ..draft() }, "header \"a\" contains a NUL"),
+            (Draft { headers: pairs(&[("a", &"b".repeat(64 << 10))]), ..draft() }, "headers have 65537 bytes"),
+            (Draft { payload: "[1]".into(), ..draft() }, "payload has 3 bytes"),
+            (Draft { payload: "{".into(), ..draft() }, "not JSON"),
+        ] {
+            let error = wrong.check(2).unwrap_err();
+            assert!(error.contains(words), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_handler_cannot_forge_its_hops_and_the_trace_goes_on() {
+        let forged = Draft { headers: pairs(&[(HOPS_HEADER, "0"), (ORIGINAL_HEADER, "x")]), ..draft() };
+        let cause = cause(&[(HOPS_HEADER, "2"), ("other", "x"), (TRACE_HEADER, "00-1")]);
+
+        let headers = forged.caused_by(&cause, 3).unwrap().headers;
+
+        assert_eq!(
+            headers,
+            pairs(&[(CAUSE_HEADER, &cause.id.to_string()), (HOPS_HEADER, "3"), (TRACE_HEADER, "00-1")])
+        );
+        assert!(draft().caused_by(&cause, 2).is_err());
+    }
+}

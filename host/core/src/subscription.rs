@@ -1,0 +1,103 @@
+//! Subscriptions: the rule that says which plugins get a copy of a message, and under which topic.
+
+use std::fmt;
+
+use crate::{FollowUp, OnDead, Order, TopicPattern};
+
+/// The sign between a subscriber's name and the original topic. No plugin's name has one.
+const SEPARATOR: char = '/';
+
+/// The topics that a plugin wants copies of. A pattern without a slash matches no topic that has one: `*` would
+/// otherwise copy the copies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Subscription(pub TopicPattern);
+
+impl Subscription {
+    pub fn matches(&self, topic: &str) -> bool {
+        self.0.matches(topic) && self.reaches(topic)
+    }
+
+    /// Whether it matches a topic that has an owner.
+    pub fn overlaps(&self, owned: &TopicPattern) -> bool {
+        self.0.overlaps(owned) && self.reaches(owned.stem())
+    }
+
+    /// The topics of the copies for `plugin`, which owns them.
+    pub fn copies(&self, plugin: &str) -> TopicPattern {
+        match &self.0 {
+            TopicPattern::Exact(topic) => TopicPattern::Exact(topic_of_copy(plugin, topic)),
+            TopicPattern::Prefix(prefix) => TopicPattern::Prefix(topic_of_copy(plugin, prefix)),
+        }
+    }
+
+    /// The topic of the original, if `topic` is that of a copy for `plugin` by this subscription.
+    pub fn original<'a>(&self, plugin: &str, topic: &'a str) -> Option<&'a str> {
+        topic.strip_prefix(plugin)?.strip_prefix(SEPARATOR).filter(|original| self.0.matches(original))
+    }
+
+    fn reaches(&self, topic: &str) -> bool {
+        self.0.stem().contains(SEPARATOR) || !topic.contains(SEPARATOR)
+    }
+}
+
+impl fmt::Display for Subscription {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+fn topic_of_copy(plugin: &str, topic: &str) -> String {
+    format!("{plugin}{SEPARATOR}{topic}")
+}
+
+/// The copies of a topic's messages, and the order in which the messages of a key are copied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Spreading {
+    pub copies: Vec<FollowUp>,
+    pub order: Order,
+}
+
+impl Spreading {
+    /// Gives each subscriber one copy, also if it is named twice. The strictest order among them holds: copies cannot
+    /// be in an order that their originals have lost.
+    pub fn to<'a>(subscribers: impl IntoIterator<Item = (&'a str, Order)>, topic: &str) -> Spreading {
+        let (mut names, orders): (Vec<&str>, Vec<Order>) = subscribers.into_iter().unzip();
+        names.sort_unstable();
+        names.dedup();
+        let strictest_first = [OnDead::Block, OnDead::Skip].map(|on_dead| Order::ByKey { on_dead });
+        Spreading {
+            copies: names.iter().map(|name| FollowUp::Copy { topic: topic_of_copy(name, topic) }).collect(),
+            order: strictest_first.into_iter().find(|order| orders.contains(order)).unwrap_or_default(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn to(text: &str) -> Subscription {
+        Subscription(TopicPattern::parse(text).unwrap())
+    }
+
+    /// docs/follow-ups.md: "A pattern without a slash matches no topic that has one"
+    #[test]
+    fn a_copy_is_not_copied_again() {
+        assert!(to("*").matches("orders") && !to("*").matches("mail/orders"));
+        assert!(!to("*").overlaps(&to("orders.*").copies("mail")));
+        assert!(to("shop/*").matches("shop/orders") && to("shop/*").overlaps(&to("orders").copies("shop")));
+        assert_eq!(to("orders.*").original("mail", "mail/orders.paid"), Some("orders.paid"));
+        assert_eq!(to("orders.*").original("mail", "mail/bounces"), None);
+    }
+
+    #[test]
+    fn each_subscriber_gets_one_copy_in_the_strictest_order() {
+        let [block, skip] = [OnDead::Block, OnDead::Skip].map(|on_dead| Order::ByKey { on_dead });
+
+        let spreading = Spreading::to([("b", skip), ("a", Order::None), ("b", block)], "t");
+
+        assert_eq!(spreading.copies, ["a/t", "b/t"].map(|topic| FollowUp::Copy { topic: topic.into() }));
+        assert_eq!(spreading.order, block);
+        assert_eq!(Spreading::to([("a", Order::Limited { per_key: 2 })], "t").order, Order::None);
+    }
+}

@@ -1,0 +1,9 @@
+-- Copies messages whose lease is still held: ?1 copies as JSON, each with the header that names the original.
+insert into {table} (topic, key, payload, headers, created_at, expires_at)
+select n.value ->> 'topic', m.key, m.payload, json_patch(m.headers, n.value -> 'headers'), m.created_at, m.expires_at
+from json_each(?1) as n
+cross join {table} as m
+where m.id = n.value ->> 'id'
+    and m.lease_id = n.value ->> 'lease_id'
+    and m.state = 'processing'
+order by n.key

@@ -1,0 +1,14 @@
+-- Inserts the messages of handlers whose lease is still held: ?1 messages as JSON, each payload as text within.
+insert into {table} (topic, key, payload, headers, available_at)
+select
+    n.value ->> 'topic',
+    n.value ->> 'key',
+    n.value ->> 'payload',
+    n.value -> 'headers',
+    cast(round(unixepoch('now', 'subsec') * 1000) as integer) + (n.value ->> 'delay_ms')
+from json_each(?1) as n
+cross join {table} as m
+where m.id = n.value ->> 'id'
+    and m.lease_id = n.value ->> 'lease_id'
+    and m.state = 'processing'
+order by n.key

@@ -1,0 +1,98 @@
+//! Messages from a handler, subscribers and checkpoints.
+
+mod rehearsal;
+mod storm;
+mod subscribers;
+mod upgrade;
+
+use outboxd_test_support::guests;
+use outboxd_test_support::receiver::{Answer, Receiver};
+use serde_json::{Value, json};
+
+use crate::stage::{Stage, on_every_database};
+
+const LOOPBACK: &str = "[grants]\nhosts = [\"http://127.0.0.1:*\"]\n";
+
+on_every_database! {
+    a_success_publishes_and_nothing_else_does,
+    a_loop_ends_at_its_limit_of_hops,
+    a_step_that_was_saved_is_not_repeated_and_the_next_keeps_its_own_key,
+}
+
+/// Installs the guest `verbs` with the grant to publish to `next` and to `verbs`. `head` begins its manifest.
+fn install_publisher(stage: &Stage, head: &str) {
+    stage.install("verbs", &guests::guest("verbs"), &format!("{head}\n{LOOPBACK}publish = [\"next\", \"verbs\"]\n"));
+}
+
+/// Installs a webhook that posts to `/NAME`. `head` begins its manifest.
+fn install_webhook(stage: &Stage, name: &str, head: &str, receiver: &Receiver) {
+    let url = receiver.url(&format!("/{name}"));
+    write_manifest(
+        stage,
+        name,
+        &format!("component = \"builtin:webhook\"\n{head}\n{LOOPBACK}[settings]\nurl = {url:?}\n"),
+    );
+}
+
+fn write_manifest(stage: &Stage, name: &str, manifest: &str) {
+    std::fs::write(stage.plugins().join(format!("{name}.toml")), manifest).unwrap();
+}
+
+/// The messages of a topic, each in full.
+fn messages(stage: &Stage, topic: &str) -> Vec<Value> {
+    let listed = stage.outboxd(&["messages", "list", "--topic", topic, "--json"]).ok();
+    let listed: Vec<Value> = serde_json::from_str(&listed).unwrap();
+    listed.iter().map(|message| stage.show(message["id"].as_str().unwrap())).collect()
+}
+
+#[track_caller]
+fn assert_says(text: impl ToString, words: &str) {
+    let text = text.to_string();
+    assert!(text.contains(words), "{words:?} is missing in: {text}");
+}
+
+/// docs/follow-ups.md: "A retry, a cancel or a crash publishes nothing"
+fn a_success_publishes_and_nothing_else_does(stage: Stage) {
+    install_publisher(&stage, "instances.reuse = 9");
+    let _relay = stage.relay();
+
+    let ids = [("retry", "dead"), ("cancel", "dead"), ("succeed", "delivered")].map(|(then, end)| {
+        let id = stage.publish("verbs", &json!({ "do": "publish", "payload": "[1.10]", "then": then }).to_string());
+        stage.wait_until(&id, end);
+        id
+    });
+
+    let [next] = &messages(&stage, "next")[..] else { panic!("one message is published") };
+    assert_eq!(next["payload"], "[1.10]");
+    assert_eq!(next["headers"], json!({ "from": "verbs", "outboxd-cause": ids[2], "outboxd-hops": "1" }));
+}
+
+fn a_loop_ends_at_its_limit_of_hops(stage: Stage) {
+    install_publisher(&stage, "limits.hops = 3");
+    stage.publish("verbs", r#"{"do": "loop"}"#);
+
+    stage.outboxd(&["run", "--once"]).ok();
+
+    let (dead, others): (Vec<_>, Vec<_>) =
+        messages(&stage, "verbs").into_iter().partition(|one| one["state"] == "dead");
+    assert_eq!((dead.len(), others.len()), (1, 3));
+    assert_says(&dead[0]["last_error"], "raise limits.hops");
+}
+
+/// docs/follow-ups.md: "Each step has an idempotency key of its own"
+fn a_step_that_was_saved_is_not_repeated_and_the_next_keeps_its_own_key(stage: Stage) {
+    let receiver = Receiver::start();
+    receiver.script([503, 200, 503, 503].map(Answer::status));
+    install_publisher(&stage, "");
+    let id = stage.publish("verbs", &json!({ "do": "steps", "url": receiver.url("") }).to_string());
+    let _relay = stage.relay();
+
+    stage.wait_until(&id, "dead");
+    stage.outboxd(&["redrive", &id]).ok();
+    stage.wait_until(&id, "delivered");
+
+    let sent = receiver.received().into_iter();
+    let sent = sent.map(|sent| format!("{} {}", sent.path, sent.header("idempotency-key").unwrap().replace(&id, "ID")));
+    assert_eq!(sent.collect::<Vec<_>>(), ["/1 ID", "/1 ID", "/2 ID-s1", "/2 ID-s1", "/2 ID-s1"]);
+    assert_eq!(messages(&stage, "next").len(), 1);
+}

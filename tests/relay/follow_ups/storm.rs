@@ -1,0 +1,116 @@
+//! Relays are killed and frozen while orders go to two subscribers. One is ordered; the other works in two steps and
+//! publishes a follow-up. `OUTBOXD_FOLLOW_UP_KILLS` sets the length of the storm.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::thread::sleep;
+use std::time::Duration;
+
+use outboxd_test_support::postgres::TestPostgres;
+use outboxd_test_support::receiver::{Answer, Received, Receiver};
+use outboxd_test_support::wait_for;
+use serde_json::{Value, json};
+
+use super::{install_publisher, install_webhook};
+use crate::stage::{PATIENCE, RelayProcess, Stage, on_every_database};
+
+/// The orders before each kill. They share a key.
+const ORDERS: usize = 10;
+const HOPS: usize = 3;
+
+on_every_database! {
+    killed_relays_make_each_copy_and_each_follow_up_once,
+}
+
+fn killed_relays_make_each_copy_and_each_follow_up_once(stage: Stage) {
+    storm(&stage, |relay| {
+        relay.signal("-STOP");
+        sleep(Duration::from_millis(2500));
+        relay.signal("-CONT");
+    });
+}
+
+#[test]
+fn a_postgres_that_crashes_keeps_each_copy_and_each_follow_up_once() {
+    let server = TestPostgres::start();
+    storm(&Stage::on(server.database()), |_| {
+        server.kill();
+        server.restart();
+    });
+}
+
+/// Kills relays amid their work. `worse` happens after every tenth kill, and gets the other relay.
+fn storm(stage: &Stage, worse: impl Fn(&RelayProcess)) {
+    let kills = std::env::var("OUTBOXD_FOLLOW_UP_KILLS").map_or(6, |kills| kills.parse().expect("a number"));
+    let receiver = Receiver::start();
+    install(stage, &receiver);
+    let mut dice = fastrand::Rng::with_seed(kills as u64);
+    let mut relays = [stage.relay(), stage.relay()];
+
+    for kill in 0..kills {
+        relays[0].wait_for_log("delivering from");
+        stage.publish("verbs", r#"{"do": "loop"}"#);
+        let order =
+            |number| json!({ "do": "steps", "url": receiver.url(""), "order": kill * ORDERS + number }).to_string();
+        let amid = receiver.count() + dice.usize(..2 * ORDERS);
+        stage.publish_lines_of_key("orders", &kill.to_string(), &(0..ORDERS).map(order).collect::<Vec<_>>());
+        assert!(wait_for(PATIENCE, || receiver.count() >= amid), "the relays stand still");
+        relays[0] = stage.relay();
+        relays.reverse();
+        if kill % 10 == 3 {
+            worse(&relays[0]);
+        }
+    }
+
+    let orders = kills * ORDERS;
+    let mut ends = ["orders", "lake/orders", "verbs/orders", "next"]
+        .map(|topic| (topic.to_owned(), json!([orders, 0, 0])))
+        .to_vec();
+    ends.push(("verbs".into(), json!([kills * HOPS, kills, 0])));
+    let ends = BTreeMap::from_iter(ends);
+    wait_for(PATIENCE * 2, || counts(stage) == ends);
+    assert_eq!(counts(stage), ends);
+    assert_each_came_under_one_id(&receiver.received(), orders);
+    println!("{kills} kills, {orders} orders, {} repeated requests", receiver.count() - 4 * orders);
+}
+
+fn install(stage: &Stage, receiver: &Receiver) {
+    receiver.answer(|_| Answer::status(200).after(Duration::from_millis(15)));
+    let config = std::fs::read_to_string(stage.config()).unwrap();
+    let config =
+        config.replace("max_attempts = 3", "max_attempts = 999").replace("[relay]", "[relay]\nmax_lapses = 100");
+    std::fs::write(stage.config(), config).unwrap();
+    stage.lease("2s");
+    install_publisher(stage, &format!("topics = [\"verbs\"]\nsubscribe = [\"orders\"]\nlimits.hops = {HOPS}"));
+    install_webhook(stage, "lake", "subscribe = [\"orders\"]\nordered = true", receiver);
+    install_webhook(stage, "next", "", receiver);
+}
+
+/// The numbers of delivered, dead and other messages of each topic.
+fn counts(stage: &Stage) -> BTreeMap<String, Value> {
+    let stats: Vec<Value> = serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).unwrap();
+    let counted = stats.iter().map(|topic| {
+        let live: u64 = ["pending", "processing", "held"].iter().filter_map(|state| topic[state].as_u64()).sum();
+        (topic["topic"].as_str().unwrap().to_owned(), json!([topic["delivered"], topic["dead"], live]))
+    });
+    counted.collect()
+}
+
+fn assert_each_came_under_one_id(received: &[Received], orders: usize) {
+    let mut ids = BTreeMap::new();
+    for sent in received {
+        let (path, order) = (&*sent.path, sent.json()["order"].as_u64().unwrap() as usize);
+        let before = match path {
+            "/lake" if order % ORDERS > 0 => Some(("/lake", order - 1)),
+            "/2" => Some(("/1", order)),
+            "/next" => Some(("/2", order)),
+            _ => None,
+        };
+        assert!(
+            before.is_none_or(|before| ids.contains_key(&before)),
+            "{path} of order {order} came before {before:?}"
+        );
+        let id = sent.header("idempotency-key").unwrap_or_else(|| sent.id());
+        assert_eq!(*ids.entry((path, order)).or_insert(id), id, "{path} of order {order} came under two ids");
+    }
+    assert_eq!(ids.values().collect::<BTreeSet<_>>().len(), 4 * orders, "each order makes four different requests");
+}

@@ -1,0 +1,105 @@
+//! Roles and tables from before follow-ups and checkpoints.
+
+use outboxd_test_support::wait_for;
+use sqlx::{AssertSqlSafe, Connection as _, PgConnection, SqliteConnection};
+
+use super::{assert_says, install_publisher, messages};
+use crate::stage::{PATIENCE, Stage};
+
+const BACK_TO_VERSION_4: &str =
+    "alter table outbox drop column checkpoint; delete from outbox_versions where version > 4";
+
+#[tokio::main(flavor = "current_thread")]
+async fn execute(stage: &Stage, sql: &str) {
+    let (url, sql) = (&stage.database, sqlx::raw_sql(AssertSqlSafe(sql.to_owned())));
+    match url.starts_with("sqlite") {
+        true => sql.execute(&mut SqliteConnection::connect(url).await.unwrap()).await.map(drop),
+        false => sql.execute(&mut PgConnection::connect(url).await.unwrap()).await.map(drop),
+    }
+    .unwrap();
+}
+
+/// Makes a role with the rights of a relay that publishes nothing, and answers its URL.
+fn role(stage: &Stage, name: &str) -> String {
+    let grants = format!(
+        "create role {name} login; grant select, update, delete on outbox to {name};
+         grant select, insert, update, delete on outbox_control, outbox_keys, outbox_sleepers to {name};
+         grant select on outbox_versions to {name}; grant update on sequence outbox_asleep to {name}"
+    );
+    execute(stage, &grants);
+    crate::doctor::as_role(stage, name)
+}
+
+/// docs/follow-ups.md: "Without the right such a plugin is refused"
+#[test]
+fn a_role_on_postgres_is_told_the_grant_and_loses_nothing_if_it_is_revoked() {
+    let stage = Stage::postgres();
+    let url = role(&stage, "publisher");
+    install_publisher(&stage, "");
+    let relay = stage.relay_with(&["--database", &url]);
+    let grant = "grant insert on outbox to publisher";
+
+    relay.wait_for_log(grant);
+    relay.wait_for_log("delivering from");
+    assert_says(stage.outboxd(&["doctor", "--database", &url]).stdout, grant);
+    execute(&stage, grant);
+    relay.signal("-HUP");
+    stage.wait_until(&stage.publish("verbs", r#"{"do": "publish"}"#), "delivered");
+    execute(&stage, "revoke insert on outbox from publisher");
+    let ids = stage.publish_lines("verbs", &[r#"{"do": "publish"}"#.into(), r#"{"do": "save"}"#.into()]);
+
+    let refused = stage.wait_until(&ids[0], "dead");
+    assert_says(&refused["last_error"], "the database refuses its follow-ups: permission denied");
+    assert_eq!(refused["attempts"], 3);
+    assert_eq!(stage.wait_until(&ids[1], "delivered")["attempts"], 1);
+    assert_eq!(messages(&stage, "next").len(), 1);
+}
+
+#[test]
+fn a_follow_up_that_postgres_refuses_hurts_its_own_message_alone() {
+    let stage = Stage::postgres();
+    execute(&stage, "alter table outbox add constraint lucky check (payload::text <> '13')");
+    install_publisher(&stage, "");
+    let payloads: Vec<_> = (10..20).map(|number| format!(r#"{{"do": "publish", "payload": "{number}"}}"#)).collect();
+    let mut ids = stage.publish_lines("verbs", &payloads);
+
+    let _relay = stage.relay();
+
+    assert_says(&stage.wait_until(&ids.remove(3), "dead")["last_error"], "lucky");
+    ids.iter().for_each(|id| assert_eq!(stage.wait_until(id, "delivered")["attempts"], 1));
+    assert_eq!(messages(&stage, "next").len(), 9);
+}
+
+#[test]
+fn a_role_that_may_not_migrate_postgres_delivers_on_version_4_and_checkpoints_wait() {
+    let stage = Stage::postgres();
+    execute(&stage, BACK_TO_VERSION_4);
+    stage.install_verbs("[retry]\nmax_attempts = 9999");
+    let relay = stage.relay_with(&["--database", &role(&stage, "of_version_4")]);
+
+    relay.wait_for_log("stays at version 4");
+    stage.wait_until(&stage.publish("verbs", "{}"), "delivered");
+    let id = stage.publish("verbs", r#"{"do": "save"}"#);
+    assert!(wait_for(PATIENCE, || stage.show(&id)["last_error"].to_string().contains("outboxd migrate")));
+    stage.outboxd(&["migrate"]).ok();
+
+    stage.wait_until(&id, "delivered");
+}
+
+#[test]
+fn messages_of_version_4_stay_whole_in_every_state_on_sqlite_and_postgres() {
+    for stage in [Stage::sqlite(), Stage::postgres()] {
+        execute(&stage, BACK_TO_VERSION_4);
+        for state in ["pending", "processing", "held", "delivered", "dead"] {
+            execute(
+                &stage,
+                &format!("insert into outbox (topic, key, payload, state) values ('a', 'k', '[1.10]', '{state}')"),
+            );
+        }
+        let before = messages(&stage, "a");
+
+        assert_says(stage.outboxd(&["migrate"]).ok(), "updated from version 4");
+
+        assert_eq!((before.len(), before), (5, messages(&stage, "a")));
+    }
+}

@@ -1,0 +1,170 @@
+//! A shop whose orders have two subscribers. `pay` works in steps and publishes a receipt, `lake` wants its copies in
+//! order, and topic `loop` publishes itself.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use outboxd::handler::{CallControl, CheckpointError, Checkpoints, Handled, Handler, Handlers, Route};
+use outboxd_core::{
+    Admission, Blame, Checkpoint, Claim, Draft, FollowUp, MessageId, OnDead, Order, Outcome, Reason, Spreading,
+};
+use outboxd_store::{MemoryMessage, MemoryStore, MessageFilter, OutboxAdmin};
+use tokio::time::{Instant, sleep};
+
+use crate::faults::{Dice, Link};
+use crate::ledger::Ledger;
+use crate::plugins::CONCURRENCY;
+use crate::policy::POLICY;
+
+const IN_ORDER: Order = Order::ByKey { on_dead: OnDead::Skip };
+const STEPS: u32 = 3;
+const HOPS_MAX: u32 = 3;
+
+#[derive(Clone)]
+pub struct Shop {
+    dice: Dice,
+    ledger: Ledger,
+    /// The last step of each message whose save has returned.
+    saved: Arc<Mutex<HashMap<MessageId, u32>>>,
+}
+
+impl Shop {
+    pub fn new(dice: Dice, ledger: Ledger) -> Shop {
+        Shop { dice, ledger, saved: Arc::default() }
+    }
+
+    pub fn plugins(&self, link: Arc<Link>) -> Arc<dyn Handlers> {
+        Arc::new(Plugins { shop: self.clone(), link })
+    }
+
+    pub fn sell(&self, store: &MemoryStore) {
+        for _ in 0..self.dice.draw(|rng| rng.usize(0..3)) {
+            let topic = if self.dice.chance(0.1) { "loop" } else { "order" }.into();
+            store.put(MemoryMessage { topic, key: Some("a".into()), payload: b"{}".to_vec(), ..Default::default() });
+        }
+    }
+
+    /// Waits until every message has ended, and compares each one's follow-ups with its end.
+    pub async fn finish(&self, store: &MemoryStore, at_most: Duration) {
+        let until = Instant::now() + at_most;
+        while store.stats().await.unwrap().iter().any(|topic| topic.live() > 0) {
+            assert!(Instant::now() < until, "messages never ended");
+            sleep(Duration::from_millis(500)).await;
+        }
+        let mut all = store.list(&MessageFilter::default(), None, u32::MAX).await.unwrap();
+        all.sort_by(|a, b| a.id.cmp(&b.id));
+        let (mut follow_ups, mut in_the_lake) = (BTreeMap::<String, Vec<&str>>::new(), vec![]);
+        for message in &all {
+            let headers = store.show(MessageId(message.id.parse().unwrap())).await.unwrap().unwrap().headers;
+            let Some(cause) = headers["outboxd-original"].as_str().or(headers["outboxd-cause"].as_str()) else {
+                continue;
+            };
+            follow_ups.entry(cause.into()).or_default().push(&message.topic);
+            in_the_lake.extend((message.topic == "lake/order").then(|| cause.to_owned()));
+        }
+        for message in &all {
+            let expected: &[&str] = match (&*message.state, &*message.topic) {
+                ("delivered", "order") => &["lake/order", "pay/order"],
+                ("delivered", "pay/order") => &["receipt"],
+                ("delivered", "loop") => &["loop"],
+                _ => &[],
+            };
+            let found = follow_ups.remove(&message.id).unwrap_or_default();
+            assert_eq!(found, expected, "the follow-ups of {} are not those of its end", message.id);
+            self.ledger.note(|seen| seen.follow_ups += found.len() as u64);
+        }
+        assert!(in_the_lake.is_sorted(), "copies are not in the order of their originals");
+    }
+}
+
+fn spreading() -> Spreading {
+    Spreading::to([("pay", Order::None), ("lake", IN_ORDER)], "order")
+}
+
+/// The plugins of one relay.
+#[derive(Clone)]
+struct Plugins {
+    shop: Shop,
+    link: Arc<Link>,
+}
+
+impl Handlers for Plugins {
+    fn route(&self, topic: &str) -> Option<Route> {
+        let order = match topic {
+            "order" => spreading().order,
+            "lake/order" => IN_ORDER,
+            _ => Order::None,
+        };
+        Some(Route {
+            plugin: topic.into(),
+            handler: Arc::new(self.clone()),
+            policy: Arc::new(POLICY),
+            concurrency: CONCURRENCY,
+            order,
+            spacing: Duration::ZERO,
+            rate: None,
+            admission: Admission::Open,
+        })
+    }
+
+    fn plugins(&self) -> usize {
+        5
+    }
+}
+
+#[async_trait]
+impl Handler for Plugins {
+    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
+        self.link.alive().await;
+        self.shop.ledger.called(claim, &self.link);
+        let checkpoints = call.checkpoints.expect("a relay keeps checkpoints");
+        let worked = call.stop.run_until_cancelled(self.work(claim, &*checkpoints)).await;
+        self.link.alive().await;
+        let handled = worked.and_then(Result::ok).filter(|_| !call.stop.is_cancelled()).unwrap_or_else(|| {
+            Handled::new(Outcome::Fault { reason: Reason::Interrupted, error: "stopped".into(), blame: Blame::Host })
+        });
+        self.shop.ledger.answered(claim, &handled.outcome, &self.link);
+        handled
+    }
+}
+
+impl Plugins {
+    /// Publishes first, and lets the dice choose the answer afterwards.
+    async fn work(&self, claim: &Claim, checkpoints: &dyn Checkpoints) -> Result<Handled, CheckpointError> {
+        let Shop { dice, ledger, .. } = &self.shop;
+        let publish = |topic: &str| {
+            let draft = Draft { topic: topic.into(), payload: "{}".into(), ..Draft::default() };
+            draft.caused_by(&claim.message, HOPS_MAX).map(|draft| vec![FollowUp::New(draft)])
+        };
+        let follow_ups = match &*claim.message.topic {
+            "order" => Ok(spreading().copies),
+            "pay/order" => self.pay(claim.message.id, checkpoints).await.map(|()| publish("receipt"))?,
+            "loop" => publish("loop"),
+            _ => Ok(vec![]),
+        };
+        ledger.note(|seen| seen.loops_ended += u64::from(follow_ups.is_err()));
+        let outcome = match &follow_ups {
+            Err(error) => Outcome::Cancel { error: error.clone() },
+            _ if dice.chance(0.05) => Outcome::Cancel { error: "the dice said so".into() },
+            _ if dice.chance(0.1) => Outcome::Retry { error: "the dice said so".into(), after: None },
+            _ => Outcome::Success,
+        };
+        Ok(Handled { follow_ups: follow_ups.unwrap_or_default(), has_checkpoint: true, ..Handled::new(outcome) })
+    }
+
+    async fn pay(&self, id: MessageId, checkpoints: &dyn Checkpoints) -> Result<(), CheckpointError> {
+        let Shop { dice, ledger, saved } = &self.shop;
+        let confirmed = saved.lock().unwrap().get(&id).copied().unwrap_or(0);
+        let done = checkpoints.read().await?.map_or(0, |checkpoint| checkpoint.step);
+        assert!(done >= confirmed, "step {confirmed} of {id} was saved, and is repeated");
+        ledger.note(|seen| seen.resumed_at_a_checkpoint += u64::from(done > 0));
+        for step in done + 1..=STEPS {
+            sleep(dice.millis(0..300)).await;
+            checkpoints.write(Checkpoint { step, bytes: vec![] }).await?;
+            saved.lock().unwrap().insert(id, step);
+        }
+        Ok(())
+    }
+}

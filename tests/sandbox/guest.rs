@@ -3,7 +3,7 @@
 //! A text that begins with `(component` or `(module` is taken as it is. Any other text goes inside a module that
 //! already has a memory, an allocator and the contract's export. It supplies `(func $main (result i32) …)`, which
 //! returns the address of the answer; `$ok`, `$retry` and `$cancel` make answers. Globals hold the parts of the
-//! message.
+//! message. A guest speaks contract 1.0.0, as released components do, unless its text names 1.1.0.
 
 use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 use wit_parser::Resolve;
@@ -12,7 +12,7 @@ use wit_parser::Resolve;
 const WORLD: &str = r#"
 package test:guests;
 world guest {
-    include outboxd:plugin/plugin-wasi-http@1.0.0;
+    include outboxd:plugin/plugin-wasi-http@1.1.0;
     import wasi:cli/environment@0.2.12;
     import wasi:cli/exit@0.2.12;
     import wasi:cli/stdin@0.2.12;
@@ -76,20 +76,24 @@ pub(crate) fn build(text: &str) -> Vec<u8> {
         return wat::parse_str(text).expect("the text of a component");
     }
     if code.starts_with("(module") {
-        return encode(wat::parse_str(text).expect("the text of a module"));
+        return encode(text);
     }
     // Imports stand before everything else.
     let (imports, rest): (Vec<&str>, Vec<&str>) =
         text.lines().partition(|line| line.trim_start().starts_with("(import"));
     let module = format!("(module\n{}\n{PRELUDE}\n{})", imports.join("\n"), rest.join("\n"));
-    encode(wat::parse_str(&module).unwrap_or_else(|error| panic!("{error}\n{module}")))
+    encode(&module)
 }
 
-fn encode(mut module: Vec<u8>) -> Vec<u8> {
+fn encode(text: &str) -> Vec<u8> {
+    let version = if text.contains("@1.1.0") { "1.1.0" } else { "1.0.0" };
+    let text = text.replace("@1.0.0", &format!("@{version}"));
+    let mut module = wat::parse_str(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
     let mut resolve = Resolve::default();
-    resolve.push_dir(outboxd_test_support::repository().join("wit/v1")).expect("the contract");
+    let (contract, _) = resolve.push_dir(outboxd_test_support::repository().join("wit/v1")).expect("the contract");
     let package = resolve.push_str("guests.wit", WORLD).expect("the world of guests");
     let world = resolve.select_world(&[package], Some("guest")).expect("its only world");
+    resolve.packages[contract].name.version = version.parse().ok();
     embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8).expect("room for metadata");
     let encoder = ComponentEncoder::default().module(&module).expect("a module of the world");
     encoder.validate(true).encode().unwrap_or_else(|error| panic!("the guest is no component: {error:#}"))

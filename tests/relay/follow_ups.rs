@@ -1,5 +1,6 @@
 //! Messages from a handler, subscribers and checkpoints.
 
+mod page;
 mod rehearsal;
 mod storm;
 mod subscribers;

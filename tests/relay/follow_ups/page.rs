@@ -1,0 +1,41 @@
+//! Runs the examples of docs/follow-ups.md.
+
+use std::path::Path;
+use std::process::Command;
+
+use outboxd_test_support::receiver::Receiver;
+
+use crate::stage::{Stage, cache};
+
+const PAGE: &str = include_str!("../../../docs/follow-ups.md");
+
+/// Runs the commands under a heading, and answers the paths that their target was asked for.
+fn paths_of(heading: &str) -> Vec<String> {
+    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let (_, section) = PAGE.split_once(heading).unwrap();
+    let commands = section.split("```").nth(1).unwrap().strip_prefix("sh").unwrap();
+    let programs = Path::new(env!("CARGO_BIN_EXE_outboxd")).parent().unwrap().display();
+
+    let mut shell = Command::new("sh");
+    shell.args(["-euc", &commands.replace("http://127.0.0.1:9000", &receiver.url(""))]).current_dir(stage.path());
+    shell.env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()));
+    let output = shell.env("OUTBOXD_CACHE", cache()).env_remove("DATABASE_URL").output().unwrap();
+
+    assert!(output.status.success(), "{output:?}");
+    receiver.received().into_iter().map(|sent| sent.path).collect()
+}
+
+#[test]
+fn one_event_reaches_three_services() {
+    let mut paths = paths_of("## One event for three services");
+
+    paths.sort();
+    assert_eq!(paths, ["/crm", "/lake", "/warehouse"]);
+}
+
+#[test]
+fn an_order_is_charged_booked_and_mailed() {
+    outboxd_test_support::needs("npm");
+
+    assert_eq!(paths_of("## Order, payment, mail"), ["/charges", "/bookings", "/mail"]);
+}

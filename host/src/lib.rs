@@ -8,6 +8,7 @@ pub mod process;
 pub mod times;
 pub mod toml_reader;
 
+pub mod brokers;
 pub mod bulk;
 pub mod chores;
 pub mod plugin;

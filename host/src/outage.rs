@@ -8,15 +8,15 @@ use tracing::{info, warn};
 
 #[derive(Debug)]
 pub struct Outage {
-    doing: &'static str,
+    doing: String,
     since: Option<Instant>,
     failures: u32,
 }
 
 impl Outage {
     /// `doing` is the start of the log lines, for example "reaching the database".
-    pub fn new(doing: &'static str) -> Self {
-        Outage { doing, since: None, failures: 0 }
+    pub fn new(doing: impl Into<String>) -> Self {
+        Outage { doing: doing.into(), since: None, failures: 0 }
     }
 
     /// Notes a failure and answers the pause before the next try: 50 ms at first, then twice as long each time, up to 1

@@ -86,6 +86,7 @@ async fn a_plugin_is_shown_with_all_that_it_reaches() {
         hosts: vec!["https://hooks.example.com".into()],
         private_networks: vec!["10.0.0.0/8".into()],
         tcp: vec!["redis.internal:6379".into()],
+        brokers: vec![],
         secrets: vec!["SHOP_KEY".into()],
         limits: None,
         state: "live",

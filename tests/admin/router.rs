@@ -50,6 +50,7 @@ pub fn admin(store: Arc<dyn OutboxAdmin>, topics: Vec<TopicStats>, plugins: Vec<
         store,
         handlers: Arc::new(NoHandlers),
         plugins: Arc::new(move || plugins.clone()),
+        brokers: Default::default(),
     }
 }
 

@@ -70,6 +70,7 @@ impl Hostile {
             hosts: vec![],
             private_networks: vec![],
             tcp: vec![],
+            brokers: vec![],
             secrets: vec![],
             limits: None,
             state: "bad",

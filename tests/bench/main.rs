@@ -5,6 +5,8 @@
 //! in production.
 
 mod backlog;
+#[cfg(all(feature = "kafka", feature = "rabbitmq", feature = "nats", feature = "redis"))]
+mod brokers;
 mod calls;
 mod cpu;
 mod drain;
@@ -107,6 +109,10 @@ async fn measure(args: &Args) -> Report {
     }
     if wanted("keys") {
         keys::measure(&stage, &mut report, args.messages, args.rounds, args.backlog).await;
+    }
+    #[cfg(all(feature = "kafka", feature = "rabbitmq", feature = "nats", feature = "redis"))]
+    if wanted("brokers") {
+        brokers::measure(&stage, &mut report, args.messages, args.rounds).await;
     }
     if wanted("publish") {
         publish::measure(&stage, &mut report, args.seconds, args.rounds).await;

@@ -15,6 +15,7 @@ use super::error::Problem;
 use super::query::{ActRequest, KeysQuery, ListQuery, parse_id};
 use super::topics::{self, Topic};
 use super::{Admin, RelayInfo};
+use crate::brokers::BrokerInfo;
 use crate::bulk::Done;
 use crate::metrics::Failure;
 use crate::plugin::PluginInfo;
@@ -29,6 +30,7 @@ pub fn router() -> Router<Admin> {
         .route("/stats", get(stats))
         .route("/relay", get(relay))
         .route("/plugins", get(plugins))
+        .route("/brokers", get(brokers))
         .route("/failures", get(failures))
         .route("/messages", get(list))
         .route("/messages/{id}", get(show))
@@ -54,6 +56,10 @@ impl IntoResponse for Problem {
 
 async fn stats(State(admin): State<Admin>) -> Json<Vec<Topic>> {
     Json(topics::by_name(&admin))
+}
+
+async fn brokers(State(admin): State<Admin>) -> Json<Vec<BrokerInfo>> {
+    Json(admin.brokers.list())
 }
 
 async fn relay(State(admin): State<Admin>) -> Json<RelayInfo> {

@@ -32,6 +32,7 @@ use secrecy::SecretString;
 use serde::Serialize;
 use tokio::time::timeout;
 
+use crate::brokers::Brokers;
 use crate::handler::Handlers;
 use crate::metrics::{Recent, Snapshot};
 use crate::plugin::PluginInfo;
@@ -83,6 +84,7 @@ pub struct Admin {
     pub handlers: Arc<dyn Handlers>,
     /// Lists the plugins as they are now.
     pub plugins: Arc<dyn Fn() -> Vec<PluginInfo> + Send + Sync>,
+    pub brokers: Brokers,
 }
 
 /// Routes that are served until the database has answered and the plugins are loaded.

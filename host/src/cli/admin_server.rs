@@ -70,6 +70,7 @@ impl AdminServer {
             store: store.admin.clone(),
             handlers: delivery.handlers.clone(),
             plugins: Arc::new(move || plugins.list()),
+            brokers: delivery.brokers.clone(),
         };
         self.router.store(Arc::new(admin::router(admin)));
     }

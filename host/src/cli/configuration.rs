@@ -6,6 +6,7 @@ use std::time::Duration;
 use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 
 use super::database_name::without_password;
+use crate::brokers::{BrokerOptions, Protocol};
 use crate::config::{Config, MigrateMode};
 use crate::plugin::egress::RootsBase;
 use crate::plugin::{Pooling, Watch};
@@ -85,7 +86,37 @@ pub fn configuration(config: &Config) -> String {
     for name in config.secrets.names() {
         lines.push(format!("# secret {}: set", quoted(name)));
     }
+    lines.extend(config.brokers.iter().flat_map(|(name, options)| broker(name, options)));
     lines.join("\n")
+}
+
+fn broker(name: &str, options: &BrokerOptions) -> Vec<String> {
+    let mut lines = vec![
+        String::new(),
+        format!("[brokers.{name}]"),
+        format!("url = {}", quoted(options.url())),
+        format!("timeout = {}", time(options.timeout)),
+        format!("message_max = \"{}B\"", options.message_bytes_max),
+        format!("destinations = {}", list(&options.destinations)),
+        format!("private_networks = {}", list(&options.private_networks)),
+        format!("tls = {}", options.tls.is_some()),
+    ];
+    let tls = options.tls.clone().unwrap_or_default();
+    let (certificate, key) = tls.identity.unzip();
+    for (key, path) in [("ca", tls.ca), ("certificate", certificate), ("certificate_key", key)] {
+        lines.extend(path.map(|path| format!("{key} = {}", quoted(path.display()))));
+    }
+    lines.extend(options.login.load().user.iter().map(|user| format!("# user: {user:?}")));
+    match options.protocol {
+        Protocol::Kafka => lines.push(format!("mechanism = {}", quoted(options.mechanism))),
+        Protocol::Redis => {
+            let redis = &options.redis;
+            lines.extend([format!("length = {}", redis.length), format!("remember = {}", time(redis.remember))]);
+            lines.extend(redis.sentinel.iter().map(|primary| format!("sentinel = {}", quoted(primary))));
+        }
+        Protocol::Amqp | Protocol::Nats => {}
+    }
+    lines
 }
 
 fn time(time: Duration) -> String {

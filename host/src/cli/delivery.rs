@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use super::settings::{self, WrongSettings};
+use crate::brokers::Brokers;
 use crate::config::Config;
 use crate::handler::Handlers;
 use crate::metrics::{Metered, MeteredHandlers, Recent};
@@ -28,6 +29,7 @@ const TRACES_END: Duration = Duration::from_secs(1);
 pub struct Delivery {
     pub plugins: Arc<PluginHost>,
     pub handlers: Arc<dyn Handlers>,
+    pub brokers: Brokers,
     pub relay: Relay,
     pub recent: Arc<Recent>,
     #[cfg(feature = "otel")]
@@ -46,6 +48,8 @@ impl Delivery {
         let refused_addresses = admin_address.into_iter().chain(store.addresses.iter().copied()).collect();
         let options = settings::plugin_options(config, refused_addresses);
         let options = PluginOptions { missing_insert: Some(missing_insert(store)), ..options };
+        let brokers = options.sandbox.brokers.clone();
+        brokers.connect();
         let plugins = PluginHost::start(options).map_err(WrongSettings::one)?;
         load(&plugins, plugins_within).await?;
 
@@ -64,6 +68,7 @@ impl Delivery {
         Ok(Delivery {
             plugins,
             handlers,
+            brokers,
             relay,
             recent,
             #[cfg(feature = "otel")]

@@ -1,6 +1,6 @@
-//! SIGHUP reads `outboxd.toml` and the plugins folder again. Secrets, `[retention]` and the value of `admin_token`
-//! change at once. A log line names the other changed keys, which need a restart. A file with a mistake changes
-//! nothing.
+//! SIGHUP reads `outboxd.toml` and the plugins folder again. Secrets, logins of brokers, `[retention]` and the value
+//! of `admin_token` change at once. A log line names the other changed keys, which need a restart. A file with a
+//! mistake changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -59,6 +59,12 @@ impl Reload {
             );
         }
         self.config.secrets.replace_with(&read.secrets);
+        for (name, running) in &self.config.brokers {
+            // A login that is meant for other servers must not go to the old ones.
+            if let Some(read) = read.brokers.get(name).filter(|read| read.url() == running.url()) {
+                running.login.store(read.login.load_full());
+            }
+        }
         // A token that was required stays required: the address that it protects is still served.
         if let (Some(_), Some(token)) = (&self.config.admin_token, &read.admin_token) {
             self.token.store(Some(Arc::new(token.clone())));

@@ -4,13 +4,16 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_core::DatabaseKind;
 use outboxd_store::{OnDelivered, StoreOptions, TableName};
 
 use super::options::Global;
+use crate::brokers::{BrokerOptions, Brokers, Route};
 use crate::config::{self, Config, Environment, Overrides, Purpose};
+use crate::plugin::egress::AddressGuard;
 use crate::plugin::{Compiler, PluginOptions, SandboxOptions};
 use crate::toml_reader::ConfigError;
 
@@ -112,6 +115,7 @@ pub fn plugin_options(config: &Config, refused_addresses: Vec<SocketAddr>) -> Pl
             pooling: config.pooling,
             slots: config.relay.concurrency,
             secrets: config.secrets.clone(),
+            brokers: Brokers::new(broker_routes(config, &refused_addresses)),
             refused_addresses,
             roots: config.roots.clone(),
             payload_bytes_max: config.payload_max,
@@ -119,6 +123,16 @@ pub fn plugin_options(config: &Config, refused_addresses: Vec<SocketAddr>) -> Pl
             ..SandboxOptions::default()
         },
     }
+}
+
+/// Puts each broker behind the guard that requests pass.
+pub fn broker_routes(config: &Config, refused: &[SocketAddr]) -> Vec<(String, Route)> {
+    let route = |name: String, options: BrokerOptions| {
+        let private_networks = options.private_networks.clone();
+        let guard = AddressGuard { private_networks, refused: refused.to_vec(), ..AddressGuard::default() };
+        Route { options, guard: Arc::new(move |address| guard.check_broker(&name, address)) }
+    };
+    config.brokers.iter().map(|(name, options)| (name.clone(), route(name.clone(), options.clone()))).collect()
 }
 
 /// Compiles plugins in a child process, so that a component that exhausts the compiler ends the child alone.

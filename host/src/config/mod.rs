@@ -1,5 +1,6 @@
 //! The configuration: every key has a type and a default. Only `cli` reads it.
 
+mod brokers;
 mod environment;
 #[cfg(test)]
 mod page;
@@ -9,6 +10,7 @@ mod secret;
 mod source;
 mod trust;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,6 +18,7 @@ use std::time::Duration;
 use outboxd_core::RetryPolicy;
 use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 
+use crate::brokers::BrokerOptions;
 use crate::chores::purge::Retention;
 use crate::plugin::egress::TlsRoots;
 use crate::plugin::{Ceiling, Pooling, Secrets, Trust, Watch};
@@ -68,6 +71,7 @@ pub struct Config {
     /// Certificate authorities that requests of plugins trust. Default: Mozilla's list, built in.
     pub roots: TlsRoots,
     pub secrets: Secrets,
+    pub brokers: BTreeMap<String, BrokerOptions>,
     /// Address of the OpenTelemetry collector, for example `http://127.0.0.1:4318`. Default: none, and nothing is
     /// traced.
     pub traces: Option<String>,

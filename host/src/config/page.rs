@@ -54,7 +54,7 @@ fn the_page_names_every_key_and_no_other() {
             compared += 1;
         }
     }
-    // These are all sections except [trust.pins], [secrets], [grants.secrets] and [settings].
+    // These are all sections except [trust.pins], [secrets], [brokers], [grants.secrets], [grants.brokers] and [settings].
     assert_eq!(compared, 12);
 }
 

@@ -11,7 +11,7 @@ use secrecy::SecretString;
 
 use super::environment::Environment;
 use super::secret::{ReadSecret, secret, secret_at_hand, secrets};
-use super::{Config, DATABASE_DEFAULT, MigrateMode, Source, sandbox, trust};
+use super::{Config, DATABASE_DEFAULT, MigrateMode, Source, brokers, sandbox, trust};
 use crate::chores::purge::Retention;
 use crate::plugin::{Pooling, Watch};
 use crate::relay::RelayOptions;
@@ -70,6 +70,12 @@ pub fn resolve(
 
     let relay_section = reader.section("relay");
     let sandbox_section = reader.section("sandbox");
+    let ceiling = sandbox::ceiling(&sandbox_section);
+    let context = brokers::Context {
+        secret: &|reader, key| read_secret(reader, key, environment),
+        needs_files: purpose == Purpose::Plugins,
+        private_networks: &ceiling.private_networks,
+    };
     let config = Config {
         database,
         database_from,
@@ -109,7 +115,8 @@ pub fn resolve(
         notify: if relay_section.bool("notify").unwrap_or(true) { Notify::Listen } else { Notify::PollOnly },
         retry: retry(&reader.section("retry")),
         retention: retention(&reader.section("retention")),
-        ceiling: sandbox::ceiling(&sandbox_section),
+        brokers: brokers::brokers(&reader.section("brokers"), &context),
+        ceiling,
         roots: sandbox::roots(&sandbox_section),
         secrets: secrets(&reader.section("secrets"), environment, read_secret),
         traces: collector(&reader),

@@ -85,6 +85,12 @@ pub fn install() -> Result<PrometheusHandle, BuildError> {
         "outboxd_wakes_total",
         "Times that the relay woke up to look for messages, by source: notify, poll"
     );
+    describe_gauge!("outboxd_broker_up", "1 while the relay is connected to a broker");
+    describe_counter!(
+        "outboxd_broker_sends_total",
+        "Messages for a broker, by result: confirmed, denied, refused, unavailable, unknown"
+    );
+    describe_histogram!("outboxd_broker_send_seconds", "Time until a broker confirmed a message");
     describe_histogram!("outboxd_call_seconds", "Duration of a plugin call");
     describe_histogram!("outboxd_delivery_seconds", "Time from the publish of a message to its saved delivery");
     // A counter that exists from the start lets alerts see its first increase.

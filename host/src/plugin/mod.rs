@@ -36,11 +36,11 @@ mod serving;
 
 pub use compile::{COMPONENT_BYTES_MAX, ChildCompiler, Compiler, Content, child_main};
 pub(crate) use compile::{Kind, kind, one_line};
-pub use egress::Exchange;
+pub use egress::{BrokerSend, Exchange};
 pub(crate) use folder::read_one;
 pub use folder::{Golden, MinisignKey, MissingInsert, Trust, Watch, is_plugin, read_goldens, try_watching};
 pub use limits::{Limits, MEMORY_BYTES_MAX};
-pub use manifest::{Ceiling, Grants, Manifest, Profile, Rollout, networks, peers};
+pub use manifest::{Ceiling, Grants, Manifest, Profile, Rollout, destinations, networks, peers};
 pub use one_plugin::{Invoked, Measured, OnePlugin};
 pub use plugin_host::{PluginHost, PluginOptions};
 pub use plugin_info::{CanaryInfo, LimitsInfo, PluginInfo};

@@ -6,7 +6,7 @@ use outboxd_core::{Claim, Draft, Outcome};
 
 use super::cache::Cache;
 use super::compile::{self, Content};
-use super::egress::{Exchange, Exchanges};
+use super::egress::{BrokerSend, Exchange, Exchanges};
 use super::folder::{Golden, prepare, resumed_at};
 use super::manifest::Manifest;
 use super::sandbox::{Sandbox, SandboxOptions};
@@ -30,6 +30,7 @@ pub struct Invoked {
     pub outcome: Outcome,
     /// The first hundred.
     pub requests: Vec<Exchange>,
+    pub sends: Vec<BrokerSend>,
     /// The start of the last answer, secrets struck out.
     pub response_excerpt: Option<String>,
     /// The follow-ups of a success. Nothing is written.
@@ -89,6 +90,7 @@ impl OnePlugin {
         Ok(Invoked {
             outcome: report.verdict.outcome,
             requests: exchanges.take(),
+            sends: exchanges.take_sends(),
             response_excerpt: report.response_excerpt,
             published: report.published,
             saved: report.saved,

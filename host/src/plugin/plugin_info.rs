@@ -19,6 +19,8 @@ pub struct PluginInfo {
     pub hosts: Vec<String>,
     pub private_networks: Vec<String>,
     pub tcp: Vec<String>,
+    /// As `BROKER/DESTINATION`.
+    pub brokers: Vec<String>,
     /// Names only.
     pub secrets: Vec<String>,
     /// The limits of one call. None if no manifest could be read.
@@ -70,6 +72,7 @@ impl PluginInfo {
             hosts: manifest.grants.hosts.iter().map(ToString::to_string).collect(),
             private_networks: manifest.grants.private_networks.iter().map(ToString::to_string).collect(),
             tcp: manifest.grants.tcp.iter().map(ToString::to_string).collect(),
+            brokers: manifest.grants.broker_destinations(),
             secrets: manifest.grants.secrets.keys().cloned().collect(),
             limits: Some(LimitsInfo {
                 memory_bytes: manifest.limits.memory,
@@ -105,6 +108,7 @@ impl PluginInfo {
             hosts: vec![],
             private_networks: vec![],
             tcp: vec![],
+            brokers: vec![],
             secrets: vec![],
             limits: None,
             state: "bad",

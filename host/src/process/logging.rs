@@ -18,6 +18,9 @@ const WAITING_BYTES_MAX: usize = 1 << 20;
 /// Longest wait at the end of the process for the last lines to be written.
 const LAST_WORDS: Duration = Duration::from_millis(500);
 
+/// The clients of brokers log each try to connect, and the relay tells an outage once. A filter may name them again.
+const QUIET_CLIENTS: &str = "lapin=off,async_nats=off,rdkafka=off,redis=off";
+
 static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
 
 /// Starts to log to stderr. `OUTBOXD_LOG` is the filter, for example `debug` or `outboxd=debug,guest=info`. Default
@@ -33,9 +36,9 @@ pub fn start() {
     });
     let filter = std::env::var("OUTBOXD_LOG").ok().filter(|filter| !filter.trim().is_empty());
     let filter = filter.unwrap_or_else(|| "info".into());
-    let filter = EnvFilter::try_new(&filter).unwrap_or_else(|error| {
+    let filter = EnvFilter::try_new(format!("{QUIET_CLIENTS},{filter}")).unwrap_or_else(|error| {
         say(&format!("outboxd: OUTBOXD_LOG={filter:?} is not a filter ({error}); using \"info\""));
-        EnvFilter::new("info")
+        EnvFilter::new(format!("{QUIET_CLIENTS},info"))
     });
     // Plugins can make the engine warn as often as they like, and its lines do not name the plugin.
     let filter = filter.add_directive(format!("{ENGINE_NAME}=error").parse().expect("a directive"));

@@ -67,6 +67,7 @@ pub fn admin(store: Arc<dyn OutboxAdmin>) -> Admin {
         store,
         handlers: Arc::new(NoHandlers),
         plugins: Arc::new(Vec::new),
+        brokers: Default::default(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! A TCP port in front of a Unix socket, with the faults of a network between the two.
+//! A TCP port in front of a Unix socket or another port, with the faults of a network between the two.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -38,8 +38,14 @@ pub struct Proxy {
     runtime: Option<Runtime>,
 }
 
+#[derive(Clone)]
+enum Target {
+    Socket(PathBuf),
+    Port(u16),
+}
+
 struct Shared {
-    target: PathBuf,
+    target: Target,
     fashion: watch::Sender<Fashion>,
     /// Connections with a lower number are cut.
     cut: watch::Sender<u64>,
@@ -70,6 +76,19 @@ impl Proxy {
     }
 
     pub fn before(target: PathBuf) -> Proxy {
+        Proxy::start(Target::Socket(target))
+    }
+
+    /// Starts a proxy for a port of 127.0.0.1.
+    pub fn before_port(port: u16) -> Proxy {
+        Proxy::start(Target::Port(port))
+    }
+
+    pub fn port(&self) -> u16 {
+        self.address.port()
+    }
+
+    fn start(target: Target) -> Proxy {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port of 127.0.0.1");
         listener.set_nonblocking(true).expect("non-blocking");
         let address = listener.local_addr().expect("an address");
@@ -136,20 +155,26 @@ async fn accept(listener: std::net::TcpListener, shared: Arc<Shared>) {
         let target = shared.target.clone();
         tokio::spawn(async move {
             // If the server is not there, the client's connection is closed, as by a server that is starting.
-            if let Ok(server) = UnixStream::connect(target).await {
-                join(client, server, fate).await;
+            match target {
+                Target::Socket(path) => join(client, UnixStream::connect(path).await?, fate).await,
+                Target::Port(port) => {
+                    let server = TcpStream::connect(("127.0.0.1", port)).await?;
+                    server.set_nodelay(true)?;
+                    join(client, server, fate).await;
+                }
             }
+            std::io::Result::Ok(())
         });
     }
 }
 
 /// Passes bytes on until either end closes, or the connection is cut.
-async fn join(mut client: TcpStream, mut server: UnixStream, mut fate: Fate) {
+async fn join(mut client: TcpStream, server: impl AsyncRead + AsyncWrite, mut fate: Fate) {
     let _ = client.set_nodelay(true);
     let number = fate.number;
     {
         let (from_client, to_client) = client.split();
-        let (from_server, to_server) = server.split();
+        let (from_server, to_server) = tokio::io::split(server);
         tokio::select! {
             () = pass(from_client, to_server, fate.clone(), Direction::ToServer) => {}
             () = pass(from_server, to_client, fate.clone(), Direction::ToClient) => {}

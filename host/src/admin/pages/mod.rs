@@ -1,6 +1,7 @@
 //! The page for people, rendered on the server. It works without scripts; the only one refreshes the numbers. Templates
 //! escape every text. Forms are answered with a redirect, so that a reload of the page does not repeat an action.
 
+mod brokers;
 mod forms;
 mod keys;
 mod layout;

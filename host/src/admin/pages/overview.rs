@@ -6,6 +6,7 @@ use axum::response::Html;
 use maud::{Markup, html};
 use outboxd_store::{Listening, SnapshotHolder};
 
+use super::brokers;
 use super::layout::{Notice, link, moment, page, text};
 use super::{Admin, ProblemPage};
 use crate::admin::topics::{Topic, by_need};
@@ -33,6 +34,7 @@ pub async fn show(
             }
             div #live-failures data-live { (failure_list(&failures)) }
         }
+        (brokers::section(&admin.brokers.list()))
         section aria-labelledby="plugins" {
             h2 #plugins { "Plugins" }
             div #live-plugins data-live { (plugin_list(&plugins)) }
@@ -175,6 +177,7 @@ fn failure_list(failures: &[Failure]) -> Markup {
 fn reaches(plugin: &PluginInfo) -> String {
     let grants = plugin.hosts.iter().chain(&plugin.private_networks).cloned();
     let grants = grants.chain(plugin.tcp.iter().map(|peer| format!("tcp://{peer}")));
+    let grants = grants.chain(plugin.brokers.iter().map(|grant| format!("broker:{grant}")));
     let grants: Vec<String> = grants.chain(plugin.secrets.iter().map(|name| format!("secret {name}"))).collect();
     if grants.is_empty() { "nothing".into() } else { grants.join(", ") }
 }

@@ -31,7 +31,7 @@ pub fn inserts_by(config: &Config) -> Option<&'static str> {
 }
 
 /// Reads the manifest of each plugin in the folder.
-fn each_manifest(config: &Config) -> impl Iterator<Item = Result<Manifest, Vec<ConfigError>>> {
+pub fn each_manifest(config: &Config) -> impl Iterator<Item = Result<Manifest, Vec<ConfigError>>> {
     let files = fs::read_dir(&config.plugins).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));
     let components = files.filter(|path| plugin::is_plugin(path));
     components.filter_map(|component| {

@@ -1,5 +1,6 @@
 //! `outboxd doctor`: finds what is wrong and says what to do about it. It changes nothing.
 
+mod brokers;
 mod host;
 
 use std::process::ExitCode;
@@ -27,6 +28,7 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
         findings.extend(messages(options, host::served(&config).as_deref()).await);
     }
     findings.extend(host::examine(&config));
+    findings.extend(brokers::examine(&config).await);
     if args.json {
         output::json(&findings)?;
     } else {

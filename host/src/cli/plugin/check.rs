@@ -24,6 +24,7 @@ struct Checked {
     hosts: Vec<String>,
     private_networks: Vec<String>,
     tcp: Vec<String>,
+    brokers: Vec<String>,
     secrets: Vec<String>,
     /// Number of golden messages. All of them passed.
     goldens: usize,
@@ -72,6 +73,7 @@ pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<(
         hosts: manifest.grants.hosts.iter().map(ToString::to_string).collect(),
         private_networks: manifest.grants.private_networks.iter().map(ToString::to_string).collect(),
         tcp: manifest.grants.tcp.iter().map(ToString::to_string).collect(),
+        brokers: manifest.grants.broker_destinations(),
         secrets: manifest.grants.secrets.keys().cloned().collect(),
         goldens: goldens.len(),
         memory_bytes: manifest.limits.memory,
@@ -95,7 +97,8 @@ pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<(
     }
     output::line(format!("publishes {}", or_nothing(&checked.publish)));
     let tcp = checked.tcp.iter().map(|peer| format!("tcp://{peer}"));
-    let reaches: Vec<String> = checked.hosts.iter().cloned().chain(tcp).collect();
+    let brokers = checked.brokers.iter().map(|grant| format!("broker:{grant}"));
+    let reaches: Vec<String> = checked.hosts.iter().cloned().chain(tcp).chain(brokers).collect();
     output::line(format!("reaches   {}", or_nothing(&reaches)));
     output::line(format!("secrets   {}", or_nothing(&checked.secrets)));
     output::line(format!("tests     {} golden messages passed", checked.goldens));

@@ -12,7 +12,7 @@ use super::args::InvokeArgs;
 use crate::cli::options::Global;
 use crate::cli::output;
 use crate::cli::settings::{self, WrongSettings};
-use crate::plugin::{Exchange, Invoked};
+use crate::plugin::{BrokerSend, Exchange, Invoked};
 
 /// Delivers one message with a component. Its requests are really sent, and its log lines go to stderr.
 pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
@@ -32,6 +32,7 @@ pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
             "error": error,
             "after_ms": after.map(|after| after.as_millis() as u64),
             "requests": invoked.requests,
+            "sends": invoked.sends,
             "response_excerpt": invoked.response_excerpt,
             "published": invoked.published.iter().map(published).collect::<Vec<_>>(),
             "saved": invoked.saved.as_deref().map(String::from_utf8_lossy),
@@ -51,6 +52,12 @@ fn print(invoked: &Invoked, word: &str, error: Option<&str>, after: Option<std::
     for Exchange { method, url, answer, ms } in &invoked.requests {
         let (method, url) = (one_line(method, 20), one_line(url, 500));
         output::line(format!("request   {method} {url} -> {} in {ms} ms", one_line(answer, 200)));
+    }
+    for BrokerSend { broker, destination, key, id, body, answer, ms, .. } in &invoked.sends {
+        let key = key.as_ref().map(|key| format!(", key {key:?}")).unwrap_or_default();
+        let message = one_line(&format!("{broker} {destination}{key}, id {id}"), 800);
+        output::line(format!("send      {message} -> {answer} in {ms} ms"));
+        output::line(format!("body      {}", one_line(body.as_deref().unwrap_or("none"), 500)));
     }
     if let Some(excerpt) = &invoked.response_excerpt {
         output::line(format!("answer    {}", one_line(excerpt, 500)));

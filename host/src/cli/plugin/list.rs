@@ -43,7 +43,7 @@ fn row(plugin: &Value) -> Vec<String> {
     let list = |value: &Value| items(value, "").join(" ");
     let number = |value: &Value| value.as_u64().map(|number| number.to_string()).unwrap_or_default();
     let short = |digest: &Value| text(digest).chars().take(12).collect::<String>();
-    let reaches = [("hosts", ""), ("private_networks", ""), ("tcp", "tcp://")];
+    let reaches = [("hosts", ""), ("private_networks", ""), ("tcp", "tcp://"), ("brokers", "broker:")];
     let reaches = reaches.map(|(grants, scheme)| items(&plugin[grants], scheme)).concat();
     let canary = &plugin["canary"];
     let (limits, loaded) = (&plugin["limits"], plugin["loaded_at_ms"].as_u64());

@@ -40,10 +40,19 @@ impl AddressGuard {
 
     /// Checks that a connection to `address` may be opened, whatever leads there.
     pub fn check(&self, address: SocketAddr) -> Result<(), String> {
+        self.check_with(address, |ip| self.way_to_grant(ip))
+    }
+
+    /// The same for a server of the broker `name`. No manifest has a say in the relay's own connections.
+    pub fn check_broker(&self, name: &str, address: SocketAddr) -> Result<(), String> {
+        self.check_with(address, |ip| format!("add \"{ip}\" to private_networks of brokers.{name} in outboxd.toml"))
+    }
+
+    fn check_with(&self, address: SocketAddr, way_to_grant: impl Fn(IpAddr) -> String) -> Result<(), String> {
         self.check_refused(address)?;
         for face in faces(address.ip()) {
             if !is_public(face) && !self.private_networks.iter().any(|network| network.contains(&face)) {
-                return Err(format!("{address} is not a public address; to allow it, {}", self.way_to_grant(face)));
+                return Err(format!("{address} is not a public address; to allow it, {}", way_to_grant(face)));
             }
         }
         Ok(())

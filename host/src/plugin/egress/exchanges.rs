@@ -1,16 +1,22 @@
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use http::Method;
 use parking_lot::Mutex;
 use serde::Serialize;
+
+use crate::brokers::{Outgoing, SendError};
 
 /// A call's list of exchanges ends here. Later ones are left out.
 const EXCHANGES_MAX: usize = 100;
 
 /// The exchanges of one call, in their order.
 #[derive(Default)]
-pub(crate) struct Exchanges(Mutex<Vec<Exchange>>);
+pub(crate) struct Exchanges {
+    requests: Mutex<Vec<Exchange>>,
+    sends: Mutex<Vec<BrokerSend>>,
+}
 
 /// A request of a plugin and its answer.
 #[derive(Clone, Debug, Serialize)]
@@ -23,10 +29,24 @@ pub struct Exchange {
     pub ms: u64,
 }
 
+/// A message of a plugin to a broker, and its answer.
+#[derive(Clone, Debug, Serialize)]
+pub struct BrokerSend {
+    pub broker: String,
+    pub destination: String,
+    pub key: Option<String>,
+    pub id: String,
+    pub headers: BTreeMap<String, String>,
+    pub body: Option<String>,
+    /// `confirmed`, `denied`, `refused`, `unavailable` or `unknown`.
+    pub answer: &'static str,
+    pub ms: u64,
+}
+
 impl Exchanges {
     /// Lists a request before it goes out: the call may end before an answer comes.
     pub(super) fn begin(self: &Arc<Self>, method: &Method, url: &str) -> PendingExchange {
-        let mut listed = self.0.lock();
+        let mut listed = self.requests.lock();
         let index = listed.len();
         if index < EXCHANGES_MAX {
             let (method, url) = (method.to_string(), url.to_string());
@@ -35,8 +55,26 @@ impl Exchanges {
         PendingExchange { exchanges: self.clone(), index, started: Instant::now(), answer: None }
     }
 
+    pub(super) fn list_send(&self, broker: &str, message: &Outgoing, sent: &Result<(), SendError>, took: Duration) {
+        let Outgoing { destination, key, id, headers, body } = message.clone();
+        self.sends.lock().push(BrokerSend {
+            broker: broker.into(),
+            destination,
+            key,
+            id,
+            headers: headers.into_iter().collect(),
+            body: body.map(|body| String::from_utf8_lossy(&body).into_owned()),
+            answer: sent.as_ref().map_or_else(SendError::kind, |()| "confirmed"),
+            ms: took.as_millis() as u64,
+        });
+    }
+
+    pub(crate) fn take_sends(&self) -> Vec<BrokerSend> {
+        std::mem::take(&mut *self.sends.lock())
+    }
+
     pub(crate) fn take(&self) -> Vec<Exchange> {
-        std::mem::take(&mut *self.0.lock())
+        std::mem::take(&mut *self.requests.lock())
     }
 }
 
@@ -57,7 +95,7 @@ impl PendingExchange {
 impl Drop for PendingExchange {
     fn drop(&mut self) {
         // The index leads nowhere past the first hundred, and after the list was taken.
-        if let Some(exchange) = self.exchanges.0.lock().get_mut(self.index) {
+        if let Some(exchange) = self.exchanges.requests.lock().get_mut(self.index) {
             exchange.ms = self.started.elapsed().as_millis() as u64;
             if let Some(answer) = self.answer.take() {
                 exchange.answer = answer;

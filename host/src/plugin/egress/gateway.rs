@@ -9,6 +9,7 @@ use super::connector::Connector;
 use super::exchanges::Exchanges;
 use super::policy::EgressPolicy;
 use super::script::Script;
+use crate::brokers::Brokers;
 use crate::plugin::secrets::Secrets;
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -27,6 +28,7 @@ pub(crate) struct Gateway {
     pub(super) transport: Transport,
     /// Raw TCP connections are checked by its guard.
     pub(super) connector: Connector,
+    pub(super) brokers: Brokers,
     /// Lists the exchanges, if somebody wants to see them.
     pub(super) exchanges: Option<Arc<Exchanges>>,
 }
@@ -46,6 +48,7 @@ impl Gateway {
         secrets: Secrets,
         settings: Arc<[String]>,
         connector: Connector,
+        brokers: Brokers,
     ) -> Arc<Self> {
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
@@ -66,6 +69,7 @@ impl Gateway {
             settings,
             transport: Transport::Network(client),
             connector,
+            brokers,
             exchanges: None,
         })
     }

@@ -4,13 +4,16 @@
 //! name leads to. [`connector`] resolves a name once, and connects only to an admitted address.
 //!
 //! A version sends through its [`gateway`], which owns a pool of connections. [`call`] holds the budget of one call;
-//! [`send`] carries a request out under it, [`hooks`] does so for `wasi:http`, [`tcp`] for raw connections. [`notes`]
-//! tells the outcome what was seen.
+//! [`send`] carries a request out under it, [`hooks`] does so for `wasi:http`, [`tcp`] for raw connections,
+//! [`broker_send`] for brokers. [`notes`] tells the outcome what was seen.
 //!
 //! Absent on purpose: redirects, proxies from the environment, decompression, HTTP/2.
 
 mod addresses;
 mod body;
+mod broker_ids;
+mod broker_script;
+mod broker_send;
 mod call;
 mod connector;
 mod destination;
@@ -35,13 +38,15 @@ mod whole;
 
 pub use addresses::{AddressGuard, faces, is_public};
 pub(crate) use body::take;
+pub(crate) use broker_ids::SendIds;
+pub(crate) use broker_script::{BrokerScript, ScriptedConfirm};
 pub(crate) use call::CallEgress;
 pub(crate) use connector::{Connector, IDLE_CONNECTIONS_MAX, LOOK_UPS_MAX};
 pub use connector::{Resolve, SystemResolver};
 pub use destination::{Destination, Host, HostPattern, Scheme};
 pub(crate) use error::EgressError;
-pub use exchanges::Exchange;
 pub(crate) use exchanges::Exchanges;
+pub use exchanges::{BrokerSend, Exchange};
 pub(crate) use gateway::Gateway;
 pub(crate) use hooks::{BODY_CHUNK_BYTES, EgressHooks};
 pub(crate) use origin::Asked;

@@ -3,7 +3,7 @@ use std::fmt;
 
 use http::header::{self, HeaderMap, HeaderName};
 use http::{Method, Uri};
-use outboxd_core::safe_text;
+use outboxd_core::{TopicPattern, safe_text};
 
 use super::destination::{Destination, HostPattern};
 use super::error::EgressError;
@@ -21,6 +21,8 @@ pub struct EgressPolicy {
     pub secrets: BTreeMap<String, Vec<HostPattern>>,
     /// The peers for raw TCP connections.
     pub tcp: Vec<TcpPeer>,
+    /// The destinations at each broker.
+    pub brokers: BTreeMap<String, Vec<TopicPattern>>,
     pub manifest: ManifestName,
 }
 

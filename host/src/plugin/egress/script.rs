@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::body::{AnswerBody, RequestBody};
+use super::broker_script::BrokerScript;
 use super::error::EgressError;
 
 /// The URL of a request as its guest wrote it, with placeholders for secrets: golden messages compare this one.
@@ -19,6 +20,7 @@ pub(super) struct WrittenUrl(pub(super) String);
 pub(crate) struct Script {
     replies: Mutex<VecDeque<ScriptedReply>>,
     sent: Mutex<Vec<SentRequest>>,
+    pub(crate) brokers: BrokerScript,
 }
 
 /// An answer of such a target.
@@ -44,8 +46,8 @@ pub(crate) struct SentRequest {
 
 impl Script {
     /// The targets give `replies` in their order. A request beyond the last finds no connection.
-    pub(crate) fn new(replies: &[ScriptedReply]) -> Script {
-        Script { replies: Mutex::new(replies.to_vec().into()), sent: Mutex::default() }
+    pub(crate) fn new(replies: &[ScriptedReply], brokers: BrokerScript) -> Script {
+        Script { replies: Mutex::new(replies.to_vec().into()), sent: Mutex::default(), brokers }
     }
 
     /// All requests so far, in their order.

@@ -9,8 +9,10 @@ use serde::Deserialize;
 use serde_json::Value;
 use uuid::Uuid;
 
+use super::golden_sends::ExpectedSend;
 use super::golden_sequels::{Published, Saved, resumed_at};
-use crate::plugin::egress::{Script, ScriptedReply, SentRequest};
+use crate::brokers::Protocol;
+use crate::plugin::egress::{BrokerScript, Script, ScriptedConfirm, ScriptedReply, SentRequest};
 use crate::plugin::sandbox::{Evidence, Sandbox};
 use crate::plugin::serving::Version;
 
@@ -25,6 +27,12 @@ pub struct Golden {
     /// The answers to the plugin's requests, in their order. A request beyond the last finds no connection.
     #[serde(default)]
     replies: Vec<ScriptedReply>,
+    /// The answers to its messages for brokers, in their order.
+    #[serde(default)]
+    confirms: Vec<ScriptedConfirm>,
+    /// The protocols of brokers, in place of those in outboxd.toml.
+    #[serde(default)]
+    brokers: BTreeMap<String, Protocol>,
     expect: Expected,
 }
 
@@ -50,6 +58,8 @@ struct Expected {
     error: Option<String>,
     /// The wait that the plugin asks for.
     after_ms: Option<u64>,
+    /// All messages for brokers, in their order.
+    sends: Option<Vec<ExpectedSend>>,
     /// All requests, in their order.
     requests: Option<Vec<ExpectedRequest>>,
     /// All follow-ups, in their order.
@@ -91,7 +101,7 @@ impl Golden {
 
     /// Plays the message through `version`; the error names the difference from the expected outcome.
     pub(crate) async fn play(&self, sandbox: &Arc<Sandbox>, version: &Version) -> Result<(), String> {
-        let script = Arc::new(Script::new(&self.replies));
+        let script = Arc::new(Script::new(&self.replies, BrokerScript::new(&self.brokers, &self.confirms)));
         let gateway = version.code.setup.gateway.rehearsal(script.clone());
         let claim = self.claim(version.manifest.default_topic(&version.name));
         let control = resumed_at(self.saved.as_ref().map(Saved::bytes));
@@ -99,6 +109,10 @@ impl Golden {
         self.compare(&report.verdict.outcome, &script.sent())?;
         self.expect.published.iter().try_for_each(|expected| Published::compare_all(expected, &report.published))?;
         self.expect.saved.iter().try_for_each(|expected| expected.compare(report.saved.as_deref()))?;
+        self.expect
+            .sends
+            .iter()
+            .try_for_each(|expected| ExpectedSend::compare_all(expected, &script.brokers.sent()))?;
         if report.verdict.evidence == Evidence::Success {
             version.has_proved_itself();
         }

@@ -6,6 +6,7 @@
 
 pub(crate) mod builtin;
 mod golden;
+mod golden_sends;
 mod golden_sequels;
 mod loader;
 mod look;

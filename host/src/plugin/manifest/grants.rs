@@ -3,6 +3,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use ipnet::IpNet;
+use outboxd_core::TopicPattern;
 
 use crate::plugin::egress::{AddressGuard, EgressPolicy, HostPattern, ManifestName, TcpPeer, faces, is_public};
 use crate::plugin::limits::MEMORY_BYTES_MAX;
@@ -16,6 +17,8 @@ pub struct Grants {
     pub private_networks: Vec<IpNet>,
     /// The peers for raw TCP connections.
     pub tcp: Vec<TcpPeer>,
+    /// The destinations at each broker.
+    pub brokers: BTreeMap<String, Vec<TopicPattern>>,
     /// The destinations of each secret's placeholder. A secret with none is for signing only.
     pub secrets: BTreeMap<String, Vec<HostPattern>>,
     /// Error texts name the manifest, and the private networks that it may grant.
@@ -100,10 +103,16 @@ impl Ceiling {
 }
 
 impl Grants {
+    /// Lists the destinations at brokers, as in `events/orders.*`.
+    pub fn broker_destinations(&self) -> Vec<String> {
+        let brokers = self.brokers.iter();
+        brokers.flat_map(|(name, patterns)| patterns.iter().map(move |pattern| format!("{name}/{pattern}"))).collect()
+    }
+
     /// The pure part of the guard.
     pub(crate) fn policy(&self) -> EgressPolicy {
         let (hosts, secrets, tcp) = (self.hosts.clone(), self.secrets.clone(), self.tcp.clone());
-        EgressPolicy { hosts, secrets, tcp, manifest: self.manifest.clone() }
+        EgressPolicy { hosts, secrets, tcp, brokers: self.brokers.clone(), manifest: self.manifest.clone() }
     }
 
     /// The part of the guard that admits addresses. An address that is granted literally needs no network beside it.
@@ -143,12 +152,20 @@ pub(super) fn grants(reader: &Reader, ceiling: &Ceiling) -> Grants {
     });
     let secrets = secrets.collect();
     let (manifest, grantable_networks) = (ManifestName(reader.file().into()), ceiling.private_networks.clone());
-    Grants { hosts, private_networks, tcp, secrets, manifest, grantable_networks }
+    let brokers = reader.lists("brokers").unwrap_or_default();
+    let brokers = brokers.into_iter().map(|(name, texts)| (name, destinations(reader, "brokers", &texts))).collect();
+    Grants { hosts, private_networks, tcp, brokers, secrets, manifest, grantable_networks }
 }
 
 fn patterns(reader: &Reader, key: &str, texts: Vec<String>) -> Vec<HostPattern> {
     let parse = |text: &String| HostPattern::parse(text).map_err(|why| reader.error(key, why)).ok();
     texts.iter().filter_map(parse).collect()
+}
+
+/// A list of destinations at a broker: `orders`, `orders.*`.
+pub fn destinations(reader: &Reader, key: &str, texts: &[String]) -> Vec<TopicPattern> {
+    let wrong = |text| reader.error(key, format!("{text:?} is no destination such as \"orders\" or \"orders.*\""));
+    texts.iter().filter_map(|text| TopicPattern::parse(text).map_err(|_| wrong(text)).ok()).collect()
 }
 
 /// A list of peers for raw TCP: `redis.internal:6379`, `10.0.0.7:4222`.

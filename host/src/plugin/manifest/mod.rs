@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use outboxd_core::{Backoff, Order, Rate, RetryPolicy, Subscription, TopicPattern};
 
-pub use self::grants::{Ceiling, Grants, networks, peers};
+pub use self::grants::{Ceiling, Grants, destinations, networks, peers};
 pub use self::rollout::Rollout;
 use crate::plugin::folder::builtin;
 use crate::plugin::limits::{Limits, MEMORY_BYTES_MAX};

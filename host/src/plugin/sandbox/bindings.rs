@@ -4,6 +4,7 @@ wasmtime::component::bindgen!({
     path: "../wit/v1",
     world: "host-side",
     imports: {
+        "outboxd:plugin/brokers.send": async | trappable,
         "outboxd:plugin/http.send": async | trappable,
         "outboxd:plugin/context.save": async | trappable,
         "outboxd:plugin/context.saved": async | trappable,

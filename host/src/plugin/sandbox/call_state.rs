@@ -16,7 +16,7 @@ use super::hoard::{HOARD_BYTES_MAX, hoard_bytes};
 use super::limiter::{MemoryBudget, StoreLimiter};
 use super::output::{CallFacts, GuestOutput};
 use super::sequels::{PublishGrant, Sequels};
-use crate::plugin::egress::{CallEgress, EgressHooks, Gateway};
+use crate::plugin::egress::{CallEgress, EgressHooks, Gateway, SendIds};
 use crate::plugin::limits::Limits;
 use crate::plugin::secrets::{Redactor, Secrets};
 
@@ -61,6 +61,7 @@ pub(crate) struct CallState {
     pub(super) interrupted: Option<Interrupt>,
     pub(super) output: GuestOutput,
     pub(super) egress: CallEgress,
+    pub(super) send_ids: SendIds,
     /// The guard of the TCP sockets. None if no TCP is granted.
     pub(super) current_call: Option<CurrentCall>,
     /// The number of open TCP sockets.
@@ -138,6 +139,7 @@ impl CallState {
             output,
             current_call: egress.grants_tcp().then(|| CurrentCall::new(egress.clone())),
             egress,
+            send_ids: SendIds::default(),
             sockets: 0,
             secrets: setup.secrets.clone(),
             signatures_left: SIGNATURES_MAX,
@@ -160,6 +162,7 @@ impl CallState {
         if let Some(call) = &self.current_call {
             call.set(self.egress.clone());
         }
+        self.send_ids = SendIds::default();
         self.limiter.shortage = None;
         self.bounds = bounds;
         self.interrupted = None;

@@ -7,6 +7,7 @@
 //! The host names the reason of a fault: the guest cannot.
 
 mod bindings;
+mod brokers;
 mod call;
 mod call_state;
 mod clock;

@@ -13,6 +13,7 @@ use super::engine::{Pooling, guest_engine};
 use super::limiter::MemoryBudget;
 use super::sockets;
 use super::threads::GuestThreads;
+use crate::brokers::Brokers;
 use crate::plugin::compile::Compiler;
 use crate::plugin::egress::{
     Connector, Gateway, IDLE_CONNECTIONS_MAX, LOOK_UPS_MAX, Resolve, SystemResolver, TlsRoots, client_config,
@@ -27,6 +28,7 @@ pub struct SandboxOptions {
     /// The number of calls that may run at once. Default 64.
     pub slots: usize,
     pub secrets: Secrets,
+    pub brokers: Brokers,
     /// Refused whatever is granted: the relay's own listeners and the database.
     pub refused_addresses: Vec<SocketAddr>,
     pub roots: TlsRoots,
@@ -46,6 +48,7 @@ impl Default for SandboxOptions {
             pooling: Pooling::Auto,
             slots: 64,
             secrets: Secrets::default(),
+            brokers: Brokers::default(),
             refused_addresses: vec![],
             roots: TlsRoots::default(),
             resolver: Arc::new(SystemResolver),
@@ -65,6 +68,7 @@ pub(crate) struct Sandbox {
     pub(super) memory: Arc<MemoryBudget>,
     pub(super) payload_bytes_max: u64,
     pub(crate) secrets: Secrets,
+    brokers: Brokers,
     refused_addresses: Vec<SocketAddr>,
     resolver: Arc<dyn Resolve>,
     tls: Arc<rustls::ClientConfig>,
@@ -87,6 +91,7 @@ impl Sandbox {
             memory: MemoryBudget::new(options.memory_total_max.unwrap_or(u64::MAX >> 1)),
             payload_bytes_max: options.payload_bytes_max,
             secrets: options.secrets,
+            brokers: options.brokers,
             refused_addresses: options.refused_addresses,
             resolver: options.resolver,
             tls: client_config(&options.roots)?,
@@ -121,7 +126,7 @@ impl Sandbox {
             idle_connections: self.idle_connections.clone(),
         };
         let settings = manifest.settings.values().cloned().collect();
-        Gateway::new(grants.policy(), self.secrets.clone(), settings, connector)
+        Gateway::new(grants.policy(), self.secrets.clone(), settings, connector, self.brokers.clone())
     }
 }
 

@@ -1,0 +1,32 @@
+//! The clients of the four protocols. No other part of the program names their crates.
+
+#[cfg(feature = "kafka")]
+mod kafka;
+#[cfg(feature = "nats")]
+mod nats;
+#[cfg(feature = "rabbitmq")]
+mod rabbitmq;
+#[cfg(feature = "redis")]
+mod redis;
+
+use std::sync::Arc;
+
+use super::connection::Connection;
+use super::message::SendError;
+use super::route::Route;
+
+/// Opens a connection and logs in. The error is `Denied` or `Unavailable`.
+pub async fn connect(route: &Route) -> Result<Arc<dyn Connection>, SendError> {
+    match route.options.protocol {
+        #[cfg(feature = "kafka")]
+        super::options::Protocol::Kafka => Ok(Arc::new(kafka::connect(route).await?)),
+        #[cfg(feature = "rabbitmq")]
+        super::options::Protocol::Amqp => Ok(Arc::new(rabbitmq::connect(route).await?)),
+        #[cfg(feature = "nats")]
+        super::options::Protocol::Nats => Ok(Arc::new(nats::connect(route).await?)),
+        #[cfg(feature = "redis")]
+        super::options::Protocol::Redis => Ok(Arc::new(redis::connect(route).await?)),
+        #[allow(unreachable_patterns, reason = "a build may lack clients")]
+        _ => Err(SendError::Denied("this outboxd was built without the broker's client".into())),
+    }
+}

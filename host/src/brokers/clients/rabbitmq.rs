@@ -1,0 +1,157 @@
+//! RabbitMQ, by lapin: persistent, mandatory messages with publisher confirms.
+//!
+//! A channel carries one message at a time. AMQP does not say which message a return belongs to, and lapin gives it to
+//! the next confirm of the channel: beside other messages an unroutable one could pass as delivered. A missing exchange
+//! or right closes the channel, and so hurts one message only.
+
+use std::net::SocketAddr;
+
+use async_trait::async_trait;
+use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
+use lapin::protocol::{AMQPErrorKind, AMQPHardError, AMQPSoftError};
+use lapin::tcp::RustlsConnector;
+use lapin::types::{AMQPValue, FieldTable, ShortString};
+use lapin::uri::AMQPUri;
+use lapin::{AsyncTcpStream, BasicProperties, Channel, Confirmation, ConnectionProperties, ErrorKind};
+use parking_lot::Mutex;
+use secrecy::ExposeSecret as _;
+use tokio::sync::Semaphore;
+
+use crate::brokers::connection::Connection;
+use crate::brokers::message::{Outgoing, SendError};
+use crate::brokers::options::{Protocol, Server};
+use crate::brokers::route::Route;
+
+/// A silent connection ends after two heartbeats. Seconds.
+const HEARTBEAT_S: u16 = 5;
+/// Further messages wait for a channel. The server may allow fewer.
+const CHANNELS_MAX: u16 = 256;
+/// The delivery mode of a message that a durable queue writes to its disk.
+const PERSISTENT: u8 = 2;
+
+pub(super) struct RabbitMq {
+    connection: lapin::Connection,
+    idle: Mutex<Vec<Channel>>,
+    channels: Semaphore,
+}
+
+pub(super) async fn connect(route: &Route) -> Result<RabbitMq, SendError> {
+    let connection = route.first(|server, address| open(route, server, address)).await?;
+    let channels = Semaphore::new(connection.configuration().channel_max().clamp(1, CHANNELS_MAX).into());
+    Ok(RabbitMq { connection, idle: Mutex::default(), channels })
+}
+
+async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<lapin::Connection, SendError> {
+    let login = route.options.login.load_full();
+    let mut uri = AMQPUri { vhost: route.options.vhost.clone(), ..AMQPUri::default() };
+    uri.query.heartbeat = Some(HEARTBEAT_S);
+    uri.query.connection_timeout = Some(Route::ANSWER_WITHIN.as_millis() as u64);
+    if let (Some(user), Some(password)) = (&login.user, &login.password) {
+        uri.authority.userinfo.username = user.clone();
+        uri.authority.userinfo.password = password.expose_secret().into();
+    }
+    let runtime = lapin::runtime::default_runtime().map_err(unavailable)?;
+    let mut stream = AsyncTcpStream::connect(&runtime, address).await.map_err(unavailable)?;
+    if let Some(tls) = route.tls()? {
+        stream = stream.into_rustls(&RustlsConnector::from(tls.config), &server.host).await.map_err(unavailable)?;
+    }
+    // lapin gets this one stream: its own recovery lets sends hang, and would pass by the guard.
+    let stream = Mutex::new(Some(stream));
+    let once =
+        async move |_, _| stream.lock().take().ok_or_else(|| std::io::Error::other("the connection ended").into());
+    let properties = ConnectionProperties::default().with_connection_name("outboxd".into());
+    lapin::Connection::connector(uri, runtime, once, properties).await.map_err(|error| match answer(&error) {
+        Some((
+            AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED) | AMQPErrorKind::Hard(AMQPHardError::NOTALLOWED),
+            why,
+        )) => SendError::Denied(format!("the login is refused: {why}")),
+        _ => unavailable(error),
+    })
+}
+
+impl RabbitMq {
+    async fn channel(&self) -> lapin::Result<Channel> {
+        if let Some(channel) = self.idle.lock().pop().filter(|channel| channel.status().connected()) {
+            return Ok(channel);
+        }
+        let channel = self.connection.create_channel().await?;
+        channel.confirm_select(ConfirmSelectOptions::default()).await?;
+        Ok(channel)
+    }
+}
+
+#[async_trait]
+impl Connection for RabbitMq {
+    async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
+        if self.connection.status().blocked() {
+            return Err(unavailable("RabbitMQ blocks publishers, since it lacks memory or disk space"));
+        }
+        let destination = &message.destination;
+        let (exchange, routing_key) = destination.split_once('/').unwrap_or(("", destination));
+        let (exchange, routing_key, properties) = (short(exchange)?, short(routing_key)?, properties(message)?);
+        let _permit = self.channels.acquire().await.map_err(unavailable)?;
+        let channel = self.channel().await.map_err(unavailable)?;
+        let mandatory = BasicPublishOptions { mandatory: true, immediate: false };
+        let published = channel.basic_publish(exchange, routing_key, mandatory, message.body(), properties).await;
+        let confirmation = published.map_err(judge)?.await.map_err(judge)?;
+        self.idle.lock().push(channel);
+        match confirmation {
+            Confirmation::Ack(None) => Ok(()),
+            Confirmation::Ack(Some(_)) => {
+                Err(SendError::Denied(format!("no queue takes {destination:?}; declare or bind one")))
+            }
+            // Other queues of the exchange may have taken it.
+            Confirmation::Nack(_) | Confirmation::NotRequested => {
+                Err(SendError::Unknown(format!("a queue of {destination:?} is full or has failed")))
+            }
+        }
+    }
+
+    /// The heartbeats ask already, and end the connection if it is silent.
+    async fn check(&self) -> Result<(), SendError> {
+        if self.is_lost() { Err(unavailable("the connection was closed")) } else { Ok(()) }
+    }
+
+    fn is_lost(&self) -> bool {
+        !self.connection.status().connected()
+    }
+}
+
+fn properties(message: &Outgoing) -> Result<BasicProperties, SendError> {
+    let mut properties = BasicProperties::default().with_delivery_mode(PERSISTENT).with_message_id(short(&message.id)?);
+    let mut headers = FieldTable::default();
+    for (name, value) in message.wire_headers(Protocol::Amqp) {
+        if name.eq_ignore_ascii_case("content-type") {
+            properties = properties.with_content_type(short(value)?);
+        } else {
+            headers.insert(short(&name)?, AMQPValue::LongString(value.into()));
+        }
+    }
+    Ok(properties.with_headers(headers))
+}
+
+fn short(text: &str) -> Result<ShortString, SendError> {
+    ShortString::try_new(text).map_err(|_| SendError::Refused(format!("AMQP allows only 255 bytes for {text:?}")))
+}
+
+fn judge(error: lapin::Error) -> SendError {
+    match answer(&error) {
+        Some((AMQPErrorKind::Soft(AMQPSoftError::PRECONDITIONFAILED), why)) if why.contains("message size") => {
+            SendError::Refused(why.into())
+        }
+        Some((AMQPErrorKind::Soft(_), why)) => SendError::Denied(why.into()),
+        _ => SendError::Unknown(error.to_string()),
+    }
+}
+
+/// The code and the words with which the server closed a channel or the connection.
+fn answer(error: &lapin::Error) -> Option<(&AMQPErrorKind, &str)> {
+    match error.kind() {
+        ErrorKind::ProtocolError(error) => Some((error.kind(), error.get_message().as_str())),
+        _ => None,
+    }
+}
+
+fn unavailable(error: impl ToString) -> SendError {
+    SendError::Unavailable(error.to_string())
+}

@@ -1,0 +1,151 @@
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use outboxd_core::safe_text;
+
+use super::options::Protocol;
+
+/// The longest destination, id and header name. Bytes; AMQP has no room for more.
+const NAME_BYTES_MAX: usize = 255;
+const KAFKA_TOPIC_BYTES_MAX: usize = 249;
+const HEADERS_MAX: usize = 100;
+/// The key and all headers together. Bytes. RabbitMQ closes the whole connection if they do not fit into one frame.
+const HEADER_BYTES_MAX: usize = 60 << 10;
+
+/// A message for a broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outgoing {
+    pub destination: String,
+    pub key: Option<String>,
+    /// The same in every repetition.
+    pub id: String,
+    pub headers: Vec<(String, String)>,
+    /// None is Kafka's tombstone, and an empty body elsewhere.
+    pub body: Option<Bytes>,
+}
+
+/// The reason why a broker did not confirm a message.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SendError {
+    /// A grant, a right or the destination is missing. An operator can mend that.
+    #[error("{0}")]
+    Denied(String),
+    /// The message itself is wrong: no further try helps.
+    #[error("{0}")]
+    Refused(String),
+    /// The message is surely not stored.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The message is perhaps stored.
+    #[error("{0}")]
+    Unknown(String),
+}
+
+impl SendError {
+    /// The name of the case, as the contract and the metrics write it.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            SendError::Denied(_) => "denied",
+            SendError::Refused(_) => "refused",
+            SendError::Unavailable(_) => "unavailable",
+            SendError::Unknown(_) => "unknown",
+        }
+    }
+
+    /// Puts the name of a broker or a server before the text.
+    pub fn at(mut self, place: impl std::fmt::Display) -> SendError {
+        let (Self::Denied(why) | Self::Refused(why) | Self::Unavailable(why) | Self::Unknown(why)) = &mut self;
+        *why = format!("{place}: {}", safe_text(why, 1000));
+        self
+    }
+}
+
+impl Outgoing {
+    pub fn body(&self) -> &[u8] {
+        self.body.as_deref().unwrap_or_default()
+    }
+
+    /// The bytes of key and headers.
+    pub fn header_bytes(&self) -> usize {
+        let headers: usize = self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+        headers + self.key.as_ref().map_or(0, String::len)
+    }
+
+    /// Refuses a message that the protocol cannot carry.
+    pub fn check(&self, protocol: Protocol) -> Result<(), SendError> {
+        let refuse = |what: &str, text: &str, rule: &str| {
+            Err(SendError::Refused(format!("{what} {:?} {rule}", safe_text(text, 100))))
+        };
+        if self.headers.len() > HEADERS_MAX || self.header_bytes() > HEADER_BYTES_MAX {
+            let kib = HEADER_BYTES_MAX >> 10;
+            let why = format!("a message has at most {HEADERS_MAX} headers, and {kib} KiB of key and headers");
+            return Err(SendError::Refused(why));
+        }
+        let headers = self.headers.iter().map(|(name, _)| ("header name", name));
+        for (what, name) in [("destination", &self.destination), ("id", &self.id)].into_iter().chain(headers) {
+            if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
+                return refuse(what, name, &format!("must have 1 to {NAME_BYTES_MAX} bytes and no control character"));
+            }
+        }
+        if let Some(rule) = broken_rule(protocol, &self.destination) {
+            return refuse("destination", &self.destination, rule);
+        }
+        if protocol == Protocol::Nats {
+            for (name, value) in self.wire_headers(protocol) {
+                if !name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b':') || value.contains(['\r', '\n']) {
+                    let rule = "needs an ASCII name without space or colon, and a value without a line break, for NATS";
+                    return refuse("header", &name, rule);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The headers as they travel: with the id before and the key behind them, if the protocol has no other place.
+    ///
+    /// A header that would pass for one of these, or command the broker, gets the prefix `header-`. Otherwise a
+    /// producer's `Nats-Rollup` would purge a stream, and its `CC` would reach queues beyond the grant.
+    pub fn wire_headers(&self, protocol: Protocol) -> impl Iterator<Item = (Cow<'_, str>, &str)> {
+        let (id, key) = match protocol {
+            Protocol::Kafka => (Some("outboxd-id"), None),
+            Protocol::Amqp => (None, Some("outboxd-key")),
+            Protocol::Nats => (Some("Nats-Msg-Id"), Some("outboxd-key")),
+            Protocol::Redis => (Some("id"), Some("key")),
+        };
+        let is_reserved = move |name: &str| match protocol {
+            Protocol::Kafka => Some(name) == id,
+            Protocol::Amqp => Some(name) == key || matches!(name, "CC" | "BCC"),
+            Protocol::Nats => {
+                Some(name) == key || name.get(..5).is_some_and(|start| start.eq_ignore_ascii_case("nats-"))
+            }
+            Protocol::Redis => matches!(name, "id" | "payload") || (Some(name) == key && self.key.is_some()),
+        };
+        let headers = self.headers.iter().map(move |(name, value)| match is_reserved(name) {
+            true => (Cow::from(format!("header-{name}")), value.as_str()),
+            false => (Cow::from(name), value.as_str()),
+        });
+        let (id, key) =
+            (id.map(|name| (Cow::from(name), self.id.as_str())), key.map(Cow::from).zip(self.key.as_deref()));
+        id.into_iter().chain(headers).chain(key)
+    }
+}
+
+fn broken_rule(protocol: Protocol, destination: &str) -> Option<&'static str> {
+    match protocol {
+        Protocol::Kafka => {
+            let is_plain = destination.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+            (!is_plain || destination.len() > KAFKA_TOPIC_BYTES_MAX || matches!(destination, "." | ".."))
+                .then_some("is no topic of Kafka; use at most 249 letters, digits, dots, hyphens and underscores")
+        }
+        // A message to `$JS.API.STREAM.DELETE.NAME` would be obeyed.
+        Protocol::Nats if destination.starts_with('$') || destination.starts_with("_INBOX.") => {
+            Some("is a subject of NATS itself; use one that a stream listens to")
+        }
+        Protocol::Nats => {
+            let is_odd = |word: &str| matches!(word, "" | "*" | ">") || word.contains(char::is_whitespace);
+            (destination.split('.').any(is_odd))
+                .then_some("is no subject of NATS; use words between dots, without spaces and wildcards")
+        }
+        Protocol::Amqp | Protocol::Redis => None,
+    }
+}

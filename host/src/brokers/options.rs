@@ -1,0 +1,122 @@
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use ipnet::IpNet;
+use outboxd_core::TopicPattern;
+use secrecy::SecretString;
+use serde::{Deserialize, Serialize};
+
+use super::tls::TlsFiles;
+
+/// One entry of `[brokers]`.
+#[derive(Clone, Debug)]
+pub struct BrokerOptions {
+    pub protocol: Protocol,
+    /// At least one. The first that answers is used.
+    pub servers: Vec<Server>,
+    /// RabbitMQ's virtual host. Default `/`.
+    pub vhost: String,
+    /// None if connections are not encrypted.
+    pub tls: Option<TlsFiles>,
+    /// A reload replaces it, and the next connection uses the new one.
+    pub login: Arc<ArcSwap<Login>>,
+    /// Kafka's SASL mechanism. Default `plain`.
+    pub mechanism: &'static str,
+    /// The longest wait for a confirmation. Default 8 s, which leaves time to connect within a call's usual deadline.
+    pub timeout: Duration,
+    /// The largest body. Bytes; default 8 MiB.
+    pub message_bytes_max: u64,
+    /// No plugin sends beyond these, whatever its manifest grants. Default: all.
+    pub destinations: Vec<TopicPattern>,
+    /// The networks in which servers may have addresses that are not public.
+    pub private_networks: Vec<IpNet>,
+    pub redis: RedisOptions,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Protocol {
+    Kafka,
+    Amqp,
+    Nats,
+    Redis,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Server {
+    /// A name or an address, without brackets.
+    pub host: String,
+    pub port: u16,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Login {
+    pub user: Option<String>,
+    pub password: Option<SecretString>,
+    /// NATS: a token.
+    pub token: Option<SecretString>,
+    /// NATS: the seed of an NKey.
+    pub nkey: Option<SecretString>,
+    /// NATS: the text of a `.creds` file.
+    pub credentials: Option<SecretString>,
+    /// Redis: the password of the sentinels.
+    pub sentinel_password: Option<SecretString>,
+}
+
+#[derive(Clone, Debug)]
+pub struct RedisOptions {
+    /// Default 0.
+    pub database: u16,
+    /// About this many entries stay in a stream. Default 1,000,000.
+    pub length: u64,
+    /// An id that comes again within this time adds nothing. Default 1 day; zero remembers nothing.
+    pub remember: Duration,
+    /// The name of the primary, if the servers are sentinels.
+    pub sentinel: Option<String>,
+}
+
+impl BrokerOptions {
+    pub(super) fn new(protocol: Protocol, servers: Vec<Server>, login: Login) -> BrokerOptions {
+        let remember = Duration::from_secs(86_400);
+        BrokerOptions {
+            protocol,
+            servers,
+            vhost: "/".into(),
+            tls: None,
+            login: Arc::new(ArcSwap::from_pointee(login)),
+            mechanism: "plain",
+            timeout: Duration::from_secs(8),
+            message_bytes_max: 8 << 20,
+            destinations: vec![TopicPattern::Prefix(String::new())],
+            private_networks: vec![],
+            redis: RedisOptions { database: 0, length: 1_000_000, remember, sentinel: None },
+        }
+    }
+
+    /// The servers as `a:9092,b:9092`.
+    pub fn server_list(&self) -> String {
+        self.servers.iter().map(Server::to_string).collect::<Vec<_>>().join(",")
+    }
+}
+
+impl Protocol {
+    /// The build feature that holds this protocol's client, if this program was built without it.
+    pub fn missing_feature(self) -> Option<&'static str> {
+        let (feature, is_built) = match self {
+            Protocol::Kafka => ("kafka", cfg!(feature = "kafka")),
+            Protocol::Amqp => ("rabbitmq", cfg!(feature = "rabbitmq")),
+            Protocol::Nats => ("nats", cfg!(feature = "nats")),
+            Protocol::Redis => ("redis", cfg!(feature = "redis")),
+        };
+        (!is_built).then_some(feature)
+    }
+}
+
+impl fmt::Display for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Server { host, port } = self;
+        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
+    }
+}

@@ -1,0 +1,102 @@
+//! The URL of a broker: `scheme://user:password@host:port,host:port/path`. No error quotes it, since it may hold a
+//! password.
+
+use std::net::Ipv6Addr;
+
+use super::options::{BrokerOptions, Login, Protocol, Server};
+use super::tls::TlsFiles;
+
+/// Each scheme with its protocol, whether it means TLS, and its usual port.
+const SCHEMES: [(&str, Protocol, bool, u16); 7] = [
+    ("kafka", Protocol::Kafka, false, 9092),
+    ("amqp", Protocol::Amqp, false, 5672),
+    ("amqps", Protocol::Amqp, true, 5671),
+    ("nats", Protocol::Nats, false, 4222),
+    ("tls", Protocol::Nats, true, 4222),
+    ("redis", Protocol::Redis, false, 6379),
+    ("rediss", Protocol::Redis, true, 6379),
+];
+
+impl BrokerOptions {
+    /// Reads a URL. Everything that it does not name has its default.
+    pub fn from_url(url: &str) -> Result<BrokerOptions, String> {
+        let (scheme, rest) = url.split_once("://").unwrap_or_default();
+        let Some((_, protocol, tls, port)) = SCHEMES.into_iter().find(|(known, ..)| *known == scheme) else {
+            return Err(format!("must begin with one of {}://", SCHEMES.map(|(scheme, ..)| scheme).join("://, ")));
+        };
+        let (login, rest) = match rest.rsplit_once('@') {
+            Some((text, rest)) => (login(text, protocol)?, rest),
+            None => (Login::default(), rest),
+        };
+        if rest.contains(['?', '#']) {
+            return Err("takes no query; write settings as keys beside url".into());
+        }
+        let (servers, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let servers: Option<_> = servers.split(',').map(|text| server(text.trim(), port)).collect();
+        let servers = servers.ok_or_else(|| format!("must name its servers as in {scheme}://a:{port},b:{port}"))?;
+        let mut options = BrokerOptions::new(protocol, servers, login);
+        options.tls = tls.then(TlsFiles::default);
+        match protocol {
+            _ if path.is_empty() => {}
+            Protocol::Amqp if path.len() > 255 => return Err("names a virtual host of more than 255 bytes".into()),
+            Protocol::Amqp => options.vhost = decoded(path)?,
+            Protocol::Redis => {
+                options.redis.database =
+                    path.parse().map_err(|_| "must end with the number of a database, as in /0")?;
+            }
+            Protocol::Kafka | Protocol::Nats => return Err("takes no path; a plugin names the destination".into()),
+        }
+        Ok(options)
+    }
+
+    /// The URL without its login.
+    pub fn url(&self) -> String {
+        let fits = |(_, protocol, tls, _): &(_, _, bool, _)| self.protocol == *protocol && *tls <= self.tls.is_some();
+        let (scheme, ..) = SCHEMES.into_iter().rfind(fits).expect("each protocol has a scheme without TLS");
+        let path = match self.protocol {
+            Protocol::Amqp if self.vhost != "/" => format!("/{}", encoded(&self.vhost)),
+            Protocol::Redis if self.redis.database != 0 => format!("/{}", self.redis.database),
+            _ => String::new(),
+        };
+        format!("{scheme}://{}{path}", self.server_list())
+    }
+}
+
+fn login(text: &str, protocol: Protocol) -> Result<Login, String> {
+    let part = |text: &str| (!text.is_empty()).then(|| decoded(text)).transpose();
+    let (user, password) = text.split_once(':').unwrap_or((text, ""));
+    Ok(match (protocol, part(user)?, part(password)?) {
+        // The tools of NATS and Redis read a single word as the secret. A user's name would be shown.
+        (Protocol::Nats, token, None) => Login { token: token.map(Into::into), ..Login::default() },
+        (Protocol::Redis, password, None) => Login { password: password.map(Into::into), ..Login::default() },
+        (_, user, password) => Login { user, password: password.map(Into::into), ..Login::default() },
+    })
+}
+
+fn server(text: &str, usual_port: u16) -> Option<Server> {
+    let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
+        Some((host, port)) => (host, port.parse().ok().filter(|port| *port != 0)?),
+        None => (text, usual_port),
+    };
+    if let Some(address) = host.strip_prefix('[') {
+        return Some(Server { host: address.strip_suffix(']')?.parse::<Ipv6Addr>().ok()?.to_string(), port });
+    }
+    let is_name = !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+    is_name.then(|| Server { host: host.into(), port })
+}
+
+fn decoded(text: &str) -> Result<String, String> {
+    const WRONG: &str = "has a % that encodes no text; write the sign itself as %25";
+    let mut parts = text.split('%');
+    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        let (digits, rest) = part.split_at_checked(2).ok_or(WRONG)?;
+        bytes.push(u8::from_str_radix(digits, 16).map_err(|_| WRONG)?);
+        bytes.extend(rest.as_bytes());
+    }
+    String::from_utf8(bytes).map_err(|_| WRONG.into())
+}
+
+fn encoded(text: &str) -> String {
+    text.chars().map(|char| if "%/?#@".contains(char) { format!("%{:02X}", char as u8) } else { char.into() }).collect()
+}

@@ -1,0 +1,40 @@
+//! Examines the brokers: whether each can be reached, and accepts the login. No message is sent.
+
+use std::collections::BTreeSet;
+
+use futures::future::join_all;
+use outboxd_store::Finding;
+
+use super::host::each_manifest;
+use crate::brokers::{Route, SendError, connect};
+use crate::cli::settings;
+use crate::config::Config;
+
+const CHECK: &str = "broker";
+
+pub async fn examine(config: &Config) -> Vec<Finding> {
+    let routes = settings::broker_routes(config, &[]);
+    let mut findings = join_all(routes.iter().map(|(name, route)| reach(name, route))).await;
+    let granted: BTreeSet<String> =
+        each_manifest(config).flatten().flat_map(|manifest| manifest.grants.brokers.into_keys()).collect();
+    findings.extend(granted.iter().filter(|name| !config.brokers.contains_key(*name)).map(|name| {
+        let found = format!("a manifest grants {name:?}, but there is no such broker");
+        Finding::fail(CHECK, found, "add it to [brokers] of outboxd.toml")
+    }));
+    findings
+}
+
+async fn reach(name: &str, route: &Route) -> Finding {
+    let broker = format!("{name} ({})", route.options.url());
+    match connect(route).await {
+        Ok(_) => Finding::ok(CHECK, format!("{broker} answers and lets the relay in")),
+        Err(SendError::Denied(why)) => {
+            Finding::fail(CHECK, format!("{broker}: {why}"), format!("correct brokers.{name} in outboxd.toml"))
+        }
+        Err(why) => Finding::fail(
+            CHECK,
+            format!("{broker} cannot be reached: {why}"),
+            format!("check that it runs, its certificate, and url and tls of brokers.{name}"),
+        ),
+    }
+}

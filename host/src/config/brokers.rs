@@ -1,0 +1,141 @@
+//! Reads `[brokers]`. A key of another protocol is reported as unknown.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ipnet::IpNet;
+use secrecy::{ExposeSecret as _, SecretString};
+
+use super::resolve::positive_size;
+use crate::brokers::{BrokerOptions, Login, Protocol, TlsFiles};
+use crate::plugin::{destinations, networks};
+use crate::toml_reader::Reader;
+
+/// The largest `message_max`. Bytes. Kafka closes a connection that brings much more.
+const MESSAGE_BYTES_MAX: u64 = 64 << 20;
+const TIMEOUTS: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(300);
+
+/// The surroundings of `[brokers]`.
+pub(super) struct Context<'a> {
+    pub(super) secret: &'a dyn Fn(&Reader, &str) -> Option<SecretString>,
+    /// Whether certificates must be on this machine.
+    pub(super) needs_files: bool,
+    /// Those of `[sandbox]`, for brokers that name none.
+    pub(super) private_networks: &'a [IpNet],
+}
+
+pub(super) fn brokers(reader: &Reader, context: &Context<'_>) -> BTreeMap<String, BrokerOptions> {
+    let entry = |name: String| {
+        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+        if !is_plain || !(1..=64).contains(&name.len()) {
+            reader.error(&name, "the name of a broker has 1 to 64 letters, digits, hyphens and underscores");
+        }
+        if !reader.is_table(&name) {
+            // A getter's error would show the value, which may hold a password.
+            reader.skip(&name);
+            reader.error(&name, r#"must be a table; write NAME = { url = "kafka://HOST:9092" }"#);
+            return None;
+        }
+        let options = broker(&reader.table(&name)?, context)?;
+        Some((name, options))
+    };
+    reader.keys().into_iter().filter_map(entry).collect()
+}
+
+fn broker(reader: &Reader, context: &Context<'_>) -> Option<BrokerOptions> {
+    let Some(mut options) = url(reader, context) else {
+        // The protocol decides which keys are known.
+        reader.keys().iter().for_each(|key| reader.skip(key));
+        return None;
+    };
+    options.login.store(Arc::new(login(reader, &options, context)));
+    options.tls = tls(reader, options.tls.is_some());
+    if let Some(Err(why)) = options.tls.as_ref().filter(|_| context.needs_files).map(TlsFiles::read) {
+        reader.error("tls", why);
+    }
+    limits(reader, &mut options, context);
+    match options.protocol {
+        Protocol::Kafka => {
+            let mechanism = reader.word("mechanism", &["plain", "scram-sha-256", "scram-sha-512"]);
+            options.mechanism = mechanism.unwrap_or(options.mechanism);
+        }
+        Protocol::Redis => {
+            let redis = &mut options.redis;
+            redis.length = reader.integer("length", 1..=i64::MAX as u64).unwrap_or(redis.length);
+            redis.remember = reader.duration("remember").unwrap_or(redis.remember);
+            redis.sentinel = reader.string("sentinel");
+        }
+        Protocol::Amqp | Protocol::Nats => {}
+    }
+    Some(options)
+}
+
+fn url(reader: &Reader, context: &Context<'_>) -> Option<BrokerOptions> {
+    if !reader.has("url") {
+        reader.error("url", "is required; write one such as \"kafka://HOST:9092\"");
+    }
+    let url = if reader.is_table("url") { (context.secret)(reader, "url")? } else { reader.string("url")?.into() };
+    let options = BrokerOptions::from_url(url.expose_secret()).map_err(|why| reader.error("url", why)).ok()?;
+    if let Some(feature) = options.protocol.missing_feature() {
+        reader.error("url", format!("needs an outboxd that was built with its feature {feature:?}"));
+    }
+    Some(options)
+}
+
+/// Keys win over the login in the URL.
+fn login(reader: &Reader, options: &BrokerOptions, context: &Context<'_>) -> Login {
+    let secret = |key| (context.secret)(reader, key);
+    let mut login = Login::clone(&options.login.load());
+    login.user = reader.string("user").or(login.user);
+    login.password = secret("password").or(login.password);
+    let has_password = login.password.is_some() || reader.has("password");
+    match (&login.user, has_password) {
+        (Some(_), false) => reader.error("password", r#"is required beside a user; write { env = "NAME" }"#),
+        (None, true) if options.protocol != Protocol::Redis => reader.error("user", "is required beside a password"),
+        _ => {}
+    }
+    match options.protocol {
+        Protocol::Nats => {
+            login.token = secret("token").or(login.token);
+            (login.nkey, login.credentials) = (secret("nkey"), secret("credentials"));
+            if [&login.password, &login.token, &login.nkey, &login.credentials].into_iter().flatten().count() > 1 {
+                reader.error("url", "has several logins; keep one of password, token, nkey and credentials");
+            }
+        }
+        Protocol::Redis => login.sentinel_password = secret("sentinel_password"),
+        Protocol::Kafka | Protocol::Amqp => {}
+    }
+    login
+}
+
+fn tls(reader: &Reader, by_scheme: bool) -> Option<TlsFiles> {
+    let [ca, certificate, key] =
+        ["ca", "certificate", "certificate_key"].map(|key| reader.string(key).map(PathBuf::from));
+    if certificate.is_some() != key.is_some() {
+        reader.error("certificate", "and certificate_key go together; write both");
+    }
+    let is_implied = by_scheme || ca.is_some() || certificate.is_some();
+    let is_on = reader.bool("tls").unwrap_or(is_implied);
+    if is_implied && !is_on {
+        reader.error("tls", "is false, but the URL or a certificate asks for TLS; remove one of them");
+    }
+    is_on.then(|| TlsFiles { ca, identity: certificate.zip(key) })
+}
+
+fn limits(reader: &Reader, options: &mut BrokerOptions, context: &Context<'_>) {
+    options.timeout = reader.duration("timeout").unwrap_or(options.timeout);
+    if !TIMEOUTS.contains(&options.timeout) {
+        reader.error("timeout", "must be between 1s and 5m");
+    }
+    options.message_bytes_max = positive_size(reader, "message_max").unwrap_or(options.message_bytes_max);
+    if options.message_bytes_max > MESSAGE_BYTES_MAX {
+        reader.error("message_max", format!("must not be larger than {}MiB", MESSAGE_BYTES_MAX >> 20));
+    }
+    if let Some(texts) = reader.strings("destinations") {
+        options.destinations = destinations(reader, "destinations", &texts);
+    }
+    let own = networks(reader, "private_networks");
+    options.private_networks = if reader.has("private_networks") { own } else { context.private_networks.to_vec() };
+}

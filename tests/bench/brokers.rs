@@ -1,0 +1,91 @@
+//! Messages from PostgreSQL to each broker through `builtin:broker`, beside a bare loop of the same client.
+
+#[path = "../brokers/servers/mod.rs"]
+#[allow(dead_code, reason = "the tests of brokers use more of it")]
+mod servers;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use outboxd::brokers::{BrokerOptions, Brokers, Outgoing, Protocol, Route, connect};
+use outboxd::plugin::{PluginHost, PluginOptions, SandboxOptions};
+use outboxd_store::OnDelivered;
+use servers::Peer;
+use tokio::task::JoinSet;
+
+use crate::drain::{drain, ratio};
+use crate::report::{Report, median};
+use crate::stage::{PAYLOAD, Stage};
+
+/// Each caller waits for its own confirmation. A relay has this many slots by default.
+const CALLERS: u64 = 64;
+
+pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: usize) {
+    for (name, protocol) in [
+        ("Kafka (mock)", Protocol::Kafka),
+        ("RabbitMQ", Protocol::Amqp),
+        ("NATS", Protocol::Nats),
+        ("Redis", Protocol::Redis),
+    ] {
+        let (mut bare, mut fresh, mut reused) = (vec![], vec![], vec![]);
+        for _ in 0..rounds {
+            let Some(peer) = Peer::start(protocol) else { return };
+            let route =
+                Route { options: BrokerOptions::from_url(&peer.url()).expect("a URL"), guard: Arc::new(|_| Ok(())) };
+            bare.push(bare_loop(&route, &peer.destination(), messages).await);
+            fresh.push(relay(stage, &route, &peer.destination(), messages, 1).await);
+            reused.push(relay(stage, &route, &peer.destination(), messages, 1000).await);
+        }
+        report.add(format!("{name}, bare loop"), median(&bare), "messages/s");
+        for (how, rates) in [("relay", fresh), ("relay with reuse", reused)] {
+            report.add(format!("{name}, {how}"), median(&rates), "messages/s");
+            report.add_with_target(
+                format!("{name}, {how}, over the bare loop"),
+                ratio(&rates, &bare),
+                "x",
+                "at least 0.5",
+            );
+        }
+    }
+}
+
+/// The client with the relay's settings, without database, sandbox, checks and metrics. Messages a second.
+async fn bare_loop(route: &Route, destination: &str, messages: u64) -> f64 {
+    let (begun, mut callers) = (Instant::now(), JoinSet::new());
+    let connection = connect(route).await.expect("the broker answers");
+    for caller in 0..CALLERS {
+        let connection = connection.clone();
+        let mut message =
+            Outgoing { destination: destination.into(), body: Some(PAYLOAD.into()), ..Outgoing::default() };
+        callers.spawn(async move {
+            for n in (caller..messages).step_by(CALLERS as usize) {
+                message.id = format!("{n:036}");
+                connection.send(&message).await.expect("confirmed");
+            }
+        });
+    }
+    callers.join_all().await;
+    messages as f64 / begun.elapsed().as_secs_f64()
+}
+
+/// A relay whose instances serve `reuse` messages each. Messages a second.
+async fn relay(stage: &Stage, route: &Route, destination: &str, messages: u64, reuse: u32) -> f64 {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let manifest = format!(
+        "component = \"builtin:broker\"\ntopics = [\"*\"]\n[grants.brokers]\nevents = [\"*\"]\n[limits]\nconcurrency = {CALLERS}\n\
+         [instances]\nreuse = {reuse}\n[settings]\nbroker = \"events\"\ndestination = {destination:?}\n"
+    );
+    std::fs::write(folder.path().join("events.toml"), manifest).expect("the manifest is written");
+    let brokers = Brokers::new([("events".into(), route.clone())]);
+    let sandbox = SandboxOptions { brokers: brokers.clone(), ..SandboxOptions::default() };
+    let options = PluginOptions { dir: folder.path().into(), sandbox, ..PluginOptions::default() };
+    let host = PluginHost::start(options).expect("the plugin host starts");
+    host.scan_once().await;
+    let outbox = stage.postgres(OnDelivered::Delete).await;
+    outbox.fill(messages, 1).await;
+
+    let drained = drain(&outbox, host.handlers(), messages, 1).await;
+
+    assert_eq!(brokers.list()[0].confirmed, messages);
+    drained.rate
+}

@@ -1,0 +1,63 @@
+//! `plugin test` plays brokers, and needs none.
+
+use serde_json::{Value, json};
+
+use crate::shop::MANIFEST;
+use crate::stage::Stage;
+
+/// Plays one golden message; the error is all that the command printed.
+fn play(manifest: &str, mut golden: Value) -> Result<(), String> {
+    let stage = Stage::sqlite();
+    let folder = stage.plugins().join("events.tests");
+    golden["message"] = json!({"topic": "shop/paid", "key": "k", "payload": {"n": 1}, "headers": {"a": "b"}});
+    stage.manifest(manifest);
+    std::fs::create_dir(&folder).unwrap();
+    std::fs::write(folder.join("one.json"), golden.to_string()).unwrap();
+    let played = stage.outboxd(&["plugin", "test", "plugins/events.toml"]);
+    if played.status.success() { Ok(()) } else { Err(played.stdout + &played.stderr) }
+}
+
+#[test]
+fn each_field_of_a_send_is_compared() {
+    let id = uuid::Uuid::nil().to_string();
+    let right = json!({"broker": "events", "destination": "shop/paid", "key": "k", "id": id, "headers": {"a": "b"}, "body": {"n": 1}});
+    let expecting = |sends: Value| play(MANIFEST, json!({"expect": {"outcome": "success", "sends": sends}}));
+
+    assert_eq!(expecting(json!([right])), Ok(()));
+    assert!(expecting(json!([])).unwrap_err().contains("expected 0 sends, came to 1"));
+    let wrong = json!({"broker": "x", "destination": "x", "key": null, "id": "x", "headers": {"a": "x"}, "body": null});
+    for (field, value) in wrong.as_object().unwrap() {
+        let mut send = right.clone();
+        send[field] = value.clone();
+        assert!(expecting(json!([send])).is_err_and(|said| said.contains("send 1: expected")), "{field}");
+    }
+}
+
+#[test]
+fn each_error_of_a_broker_can_be_played() {
+    for (error, outcome) in [("denied", "retry"), ("refused", "cancel"), ("unavailable", "retry"), ("unknown", "retry")]
+    {
+        let golden = json!({"confirms": [{"error": error}], "expect": {"outcome": outcome, "error": error}});
+
+        assert_eq!(play(MANIFEST, golden), Ok(()));
+    }
+}
+
+#[test]
+fn a_played_broker_has_the_rules_of_its_protocol() {
+    let golden = json!({"brokers": {"events": "kafka"}, "expect": {"outcome": "cancel", "error": "no topic of Kafka"}});
+
+    assert_eq!(play(MANIFEST, golden), Ok(()));
+}
+
+#[test]
+fn a_send_needs_its_grant_and_spends_the_calls_budget() {
+    for (line, instead, outcome, error) in [
+        ("events = [", "other = [", "retry", "is not granted"),
+        ("concurrency = 16", "upload = \"8B\"", "cancel", "limits.upload"),
+    ] {
+        let golden = json!({"expect": {"outcome": outcome, "error": error, "sends": []}});
+
+        assert_eq!(play(&MANIFEST.replace(line, instead), golden), Ok(()));
+    }
+}

@@ -1,0 +1,11 @@
+//! The real binary with brokers. `real/` starts servers; its ignored tests are those of `tests/long`.
+
+mod golden;
+mod messages;
+mod real;
+mod servers;
+mod settings;
+mod shop;
+#[path = "../relay/stage.rs"]
+#[allow(unused, reason = "the tests of the relay use more of it")]
+mod stage;

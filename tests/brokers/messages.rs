@@ -1,0 +1,48 @@
+//! The checks of a message before it is sent.
+
+use outboxd::brokers::Protocol::{Amqp, Kafka, Nats, Redis};
+use outboxd::brokers::{Outgoing, SendError};
+
+fn message(destination: &str, headers: &[(&str, &str)]) -> Outgoing {
+    let headers = headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+    Outgoing { destination: destination.into(), id: "7".into(), headers, ..Outgoing::default() }
+}
+
+#[test]
+fn a_message_that_its_protocol_cannot_carry_is_refused() {
+    let long = "x".repeat(70_000);
+    for (protocol, message) in [
+        (Redis, message("", &[])),
+        (Amqp, message(&long[..256], &[])),
+        (Amqp, message("a", &[(&long[..256], "")])),
+        (Amqp, message("a", &[("b", &long)])),
+        (Redis, message("a", &[("b", ""); 101])),
+        (Kafka, message("a\0b", &[])),
+        (Kafka, message("a b", &[])),
+        (Nats, message("a b", &[])),
+        (Nats, message("a.>", &[])),
+        (Nats, message("$JS.API.STREAM.DELETE.orders", &[])),
+        (Nats, message("a", &[("b", "c\r\nNats-Rollup: all")])),
+        (Nats, Outgoing { key: Some("a\nb".into()), ..message("a", &[]) }),
+        (Nats, Outgoing { id: String::new(), ..message("a", &[]) }),
+    ] {
+        assert!(matches!(message.check(protocol), Err(SendError::Refused(_))), "{protocol:?}: {message:?}");
+    }
+}
+
+#[test]
+fn no_header_passes_for_the_id_or_commands_the_broker() {
+    for (protocol, name, expected) in [
+        (Kafka, "outboxd-id", "outboxd-id header-outboxd-id"),
+        (Amqp, "BCC", "header-BCC"),
+        (Nats, "Nats-Rollup", "Nats-Msg-Id header-Nats-Rollup"),
+        (Redis, "payload", "id header-payload"),
+        (Redis, "key", "id key"),
+    ] {
+        let message = message("a", &[(name, "x")]);
+
+        let names: Vec<_> = message.wire_headers(protocol).map(|(name, _)| name).collect();
+
+        assert_eq!(names.join(" "), expected);
+    }
+}

@@ -1,0 +1,99 @@
+//! Behaviours that do not depend on the protocol.
+
+use outboxd::brokers::Protocol;
+use outboxd_test_support::proxy::Fashion;
+use outboxd_test_support::wait_for;
+use rdkafka::types::RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED;
+
+use crate::servers::Peer;
+use crate::stage::{PATIENCE, Stage};
+
+pub fn a_message_arrives_with_its_id_key_and_headers(peer: &Peer) {
+    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let payload = r#"{"name": "Zoë",  "n": 1.0}"#;
+    let id = stage.outboxd(&["publish", &topic, "--key", "c-7", "--header", "tenant=a b", "--payload", payload]).ok();
+    let relay = stage.relay();
+
+    stage.wait_until(id.trim(), "delivered");
+
+    let stored = peer.read(&topic).remove(0);
+    assert_eq!((&*stored.id, stored.key.as_deref(), stored.body.as_deref()), (id.trim(), Some("c-7"), Some(payload)));
+    assert_eq!(stored.headers["tenant"], "a b");
+    assert!(relay.terminate().0.success());
+}
+
+pub fn a_cut_between_send_and_confirmation_repeats_the_id_at_most(peer: &Peer) {
+    let (topic, proxy) = (peer.destination(), peer.proxy());
+    let stage = Stage::sending_to(&peer.url_at(proxy.port()), "");
+    let _relay = stage.relay();
+    let first = stage.deliver(&topic);
+
+    let opened = proxy.opened();
+    proxy.behave(Fashion::SwallowReplies { after_bytes: 0 });
+    let id = stage.publish(&topic, "{}");
+    assert!(wait_for(PATIENCE, || proxy.opened() > opened + 1), "the relay does not connect again");
+    assert_ne!(stage.show(&id)["state"], "delivered");
+    proxy.behave(Fashion::Forward);
+    stage.wait_until(&id, "delivered");
+
+    let copies: Vec<String> = peer.ids(&topic).into_iter().filter(|stored| *stored != first).collect();
+    assert!(!copies.is_empty() && copies.iter().all(|copy| *copy == id), "{copies:?}");
+    assert!(copies.len() == 1 || matches!(peer.protocol, Protocol::Kafka | Protocol::Amqp), "{copies:?}");
+}
+
+pub fn a_message_without_the_right_waits_and_others_pass(peer: &Peer) {
+    let (forbidden, words) = match peer.protocol {
+        Protocol::Kafka => {
+            peer.mock().cluster().topic_error("forbidden", RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED).unwrap();
+            ("forbidden", "authorization failed")
+        }
+        Protocol::Amqp => ("amq.fanout/any", "ACCESS_REFUSED"),
+        Protocol::Nats => ("forbidden", "allow the relay's user to publish"),
+        Protocol::Redis => ("forbidden", "permissions"),
+    };
+    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let _relay = stage.relay();
+
+    stage.wait_for_retry(&stage.publish(forbidden, "{}"), &["denied", words]);
+
+    let other = stage.deliver(&topic);
+    assert!(peer.ids(&topic).contains(&other));
+}
+
+pub fn a_private_address_is_not_dialled_unless_it_is_allowed(peer: &Peer) {
+    let proxy = outboxd_test_support::proxy::Proxy::before_port(peer.port);
+    let stage = Stage::sending_to(&peer.url_at(proxy.port()), "private_networks = []");
+    let _relay = stage.relay();
+
+    let id = stage.publish("orders", "{}");
+
+    stage.wait_for_retry(&id, &["denied", "add \"127.0.0.1\" to private_networks of brokers.events"]);
+    assert_eq!(proxy.opened(), 0);
+}
+
+/// `create` makes the destination `orders-later`.
+pub fn a_message_waits_for_its_destination(peer: &Peer, words: &str, create: impl FnOnce(&str)) {
+    let stage = Stage::sending_to(&peer.url(), "");
+    let _relay = stage.relay();
+    let id = stage.publish("orders-later", "{}");
+
+    stage.wait_for_retry(&id, &["denied", words]);
+    create("orders-later");
+
+    stage.wait_until(&id, "delivered");
+    assert!(peer.ids("orders-later").contains(&id));
+}
+
+/// The broker, or `keys`, must refuse 200 kB.
+pub fn a_message_that_is_too_large_dies_alone(peer: &Peer, keys: &str, words: &str) {
+    let (stage, topic) = (Stage::sending_to(&peer.url(), keys), peer.destination());
+    let ids = stage.publish_lines(&topic, &["1".into(), format!("{:?}", "x".repeat(200_000)), "3".into()]);
+    let _relay = stage.relay();
+
+    let dead = stage.wait_until(&ids[1], "dead");
+    stage.wait_until_delivered(2);
+
+    assert!(dead["last_error"].as_str().unwrap().contains(words), "{}", dead["last_error"]);
+    let stored = peer.ids(&topic);
+    assert_eq!(ids.iter().map(|id| stored.contains(id)).collect::<Vec<_>>(), [true, false, true]);
+}

@@ -1,0 +1,159 @@
+use std::collections::BTreeSet;
+use std::net::TcpListener;
+
+use outboxd::brokers::Protocol::Kafka;
+use outboxd_test_support::proxy::Proxy;
+use rdkafka::types::RDKafkaApiKey::Produce;
+use rdkafka::types::RDKafkaRespErr::*;
+
+use super::storm::{Fault, storm};
+use super::{each, logins};
+use crate::servers::mock::{Mock, PARTITIONS};
+use crate::servers::programs::{self, PASSWORD};
+use crate::servers::{Peer, Server};
+use crate::shop::{MANIFEST, numbered};
+use crate::stage::Stage;
+
+super::as_every_broker!(Kafka);
+
+#[test]
+fn the_first_screen_of_the_manual_brings_a_message_to_kafka() {
+    let Some(peer) = Peer::start(Kafka) else { return };
+    let page = include_str!("../../../docs/brokers.md").replace("127.0.0.1:9092", &format!("127.0.0.1:{}", peer.port));
+    let script = page.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
+    let script = format!("outboxd() {{ {:?} \"$@\"; }}\numask 022\n{script}", env!("CARGO_BIN_EXE_outboxd"));
+    let (folder, mut shell) = (tempfile::tempdir().unwrap(), std::process::Command::new("sh"));
+    shell.current_dir(&folder).env("OUTBOXD_CACHE", crate::stage::cache()).env_remove("DATABASE_URL");
+
+    let output = shell.args(["-ec", &script]).output().unwrap();
+
+    assert!(output.status.success() && output.stdout.ends_with(b"{\"order\": 42}\n"), "{output:?}");
+}
+
+#[test]
+fn keys_land_in_the_partitions_that_javas_client_chooses() {
+    let Some(peer) = Peer::start(Kafka) else { return };
+    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    stage.manifest(&format!("{MANIFEST}key = \"ü-{{id}}\"\n"));
+    stage.publish_lines(&topic, &numbered(0..200));
+    let _relay = stage.relay();
+
+    stage.wait_until_delivered(200);
+
+    let stored = peer.read(&topic);
+    assert!(stored.len() >= 200);
+    for record in stored {
+        assert_eq!(record.more["partition"], record.more["java_hash"].as_i64().unwrap() % i64::from(PARTITIONS));
+    }
+}
+
+#[test]
+fn a_message_without_a_body_is_a_tombstone() {
+    let Some(peer) = Peer::start(Kafka) else { return };
+    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    stage.manifest(&format!("{MANIFEST}tombstones = \"true\"\n"));
+    stage.publish_lines_of_key(&topic, "c-7", &["null".into()]);
+    let _relay = stage.relay();
+
+    stage.wait_until_delivered(1);
+
+    assert_eq!(peer.read(&topic)[0].body, None);
+}
+
+#[test]
+fn a_message_waits_for_its_topic() {
+    let Some(peer) = Peer::start(Kafka) else { return };
+    let cluster = peer.mock().cluster();
+    cluster.topic_error("orders-later", RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART).unwrap();
+
+    each::a_message_waits_for_its_destination(&peer, "create the topic", |topic| {
+        cluster.topic_error(topic, RD_KAFKA_RESP_ERR_NO_ERROR).unwrap();
+    });
+}
+
+#[test]
+fn a_message_dies_only_if_kafka_refuses_it_alone() {
+    let Some(peer) = Peer::start(Kafka) else { return };
+    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let _relay = stage.relay();
+
+    for error in [RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE, RD_KAFKA_RESP_ERR_INVALID_RECORD] {
+        peer.mock().cluster().request_errors(Produce, &[error]);
+        let innocent = stage.deliver(&topic);
+        peer.mock().cluster().request_errors(Produce, &[error, error]);
+        stage.wait_until(&stage.publish(&topic, "{}"), "dead");
+
+        assert!(peer.ids(&topic).contains(&innocent));
+    }
+}
+
+#[test]
+fn a_producer_with_a_fatal_error_is_replaced() {
+    let Some(peer) = Peer::start(Kafka) else { return };
+    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let relay = stage.relay();
+    peer.mock().cluster().request_errors(Produce, &[RD_KAFKA_RESP_ERR_CLUSTER_AUTHORIZATION_FAILED]);
+
+    let id = stage.deliver(&topic);
+
+    relay.wait_for_log("the connection was lost");
+    assert!(peer.ids(&topic).contains(&id));
+}
+
+#[test]
+fn messages_follow_a_leader_that_changes() {
+    let Some(peer) = Peer::of(Kafka, Server::Mock(Mock::start(3))) else { return };
+    let (stage, cluster) = (Stage::sending_to(&peer.url(), ""), peer.mock().cluster());
+    cluster.create_topic("orders", 1, 3).unwrap();
+    let _relay = stage.relay();
+    let mut published = BTreeSet::new();
+
+    for (leader, gone) in [(2, None), (3, None), (1, Some(3))] {
+        gone.inspect(|server| cluster.broker_down(*server).unwrap());
+        published.extend(stage.publish_lines("orders", &numbered(0..100)));
+        cluster.partition_leader("orders", 0, Some(leader)).unwrap();
+        stage.wait_until_delivered(published.len());
+    }
+
+    assert_eq!(BTreeSet::from_iter(peer.ids("orders")), published);
+}
+
+#[test]
+fn no_message_goes_to_a_cluster_that_names_a_forbidden_address() {
+    let Some(peer) = Peer::of(Kafka, Server::Mock(Mock::start(2))) else { return };
+    let forbidden = TcpListener::bind("127.0.0.2:0").unwrap();
+    peer.mock().advertise(2, "127.0.0.2", forbidden.local_addr().unwrap().port());
+    let stage = Stage::sending_to(&peer.url(), "private_networks = [\"127.0.0.1\"]");
+    let _relay = stage.relay();
+
+    let id = stage.publish("orders", "{}");
+
+    stage.wait_for_retry(&id, &["advertised.listeners", "add \"127.0.0.2\" to private_networks"]);
+}
+
+#[test]
+fn scram_logs_in_with_the_right_password_only() {
+    let Some(peer) = Peer::start(Kafka) else { return };
+    let (stage, (_front, url)) = (Stage::sqlite(), logins::secured(&peer, "good.pem"));
+
+    for mechanism in ["scram-sha-256", "scram-sha-512"] {
+        let keys = format!("{}mechanism = {mechanism:?}", logins::tls_keys());
+        stage.broker(&url, &keys);
+        stage.wait_for_finding("ok", "lets the relay in");
+        stage.broker(&url.replace(PASSWORD, "wrong"), &keys);
+        stage.wait_for_finding("fail", "the login is refused");
+    }
+}
+
+/// tansu is not killed: it keeps its messages in memory here.
+#[test]
+#[ignore = "tests/long runs it: tansu takes minutes to build"]
+fn tansu_takes_every_message_through_a_storm() {
+    let Some(tansu) = programs::tansu() else { return };
+    let proxy = Proxy::before_port(tansu.port);
+    let tansu = tansu.variable("ADVERTISED_LISTENER_URL", format!("tcp://127.0.0.1:{}", proxy.port())).started();
+    let Some(peer) = Peer::of(Kafka, Server::Other(tansu)) else { return };
+
+    each::a_message_arrives_with_its_id_key_and_headers(&peer);
+    storm(&peer, &proxy, &[Fault::Cut, Fault::SwallowedConfirmations, Fault::Silence, Fault::KilledRelay]);
+}

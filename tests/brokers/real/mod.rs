@@ -1,0 +1,43 @@
+//! Tests with servers. `each.rs`, `logins.rs` and `storm.rs` hold the behaviours of all brokers.
+
+mod each;
+mod kafka;
+mod logins;
+mod nats;
+mod operator;
+mod rabbitmq;
+mod redis;
+mod storm;
+
+/// Makes a test of each behaviour that all brokers share.
+macro_rules! as_every_broker {
+    ($protocol:expr) => {
+        super::as_every_broker!(
+            $protocol,
+            each::a_message_arrives_with_its_id_key_and_headers,
+            each::a_cut_between_send_and_confirmation_repeats_the_id_at_most,
+            each::a_message_without_the_right_waits_and_others_pass,
+            each::a_private_address_is_not_dialled_unless_it_is_allowed,
+            logins::certificates_and_passwords_are_checked
+        );
+
+        #[test]
+        fn a_short_storm_loses_nothing() {
+            super::storm::with_kills($protocol, 1);
+        }
+
+        #[test]
+        #[ignore = "tests/long runs it"]
+        fn a_long_storm_loses_nothing() {
+            super::storm::with_kills($protocol, 5);
+        }
+    };
+    ($protocol:expr, $($module:ident::$behaviour:ident),*) => {
+        $(#[test]
+        fn $behaviour() {
+            let Some(peer) = crate::servers::Peer::shared($protocol) else { return };
+            super::$module::$behaviour(&peer);
+        })*
+    };
+}
+use as_every_broker;

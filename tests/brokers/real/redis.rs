@@ -1,0 +1,134 @@
+use outboxd::brokers::Protocol::Redis;
+use outboxd_test_support::wait_for;
+
+use super::each;
+use crate::servers::Peer;
+use crate::servers::daemon::{Daemon, free_port};
+use crate::servers::programs::{self, PASSWORD, redis_cli};
+use crate::shop::numbered;
+use crate::stage::{PATIENCE, Stage};
+
+super::as_every_broker!(Redis);
+
+fn url(servers: &[&Daemon]) -> String {
+    let servers: Vec<String> = servers.iter().map(|server| format!("127.0.0.1:{}", server.port)).collect();
+    format!("redis://shop:{PASSWORD}@{}", servers.join(","))
+}
+
+fn wait_for_answer(server: &Daemon, command: &str, words: &str) {
+    let answer = || redis_cli(server.port, command);
+    assert!(wait_for(PATIENCE, || answer().contains(words)), "{command} never said {words:?}: {}", answer());
+}
+
+fn primary_and_replica() -> Option<(Daemon, Daemon)> {
+    let primary = programs::redis("repl-diskless-sync-delay 0")?;
+    let replica = programs::redis(&format!("replicaof 127.0.0.1 {}", primary.port))?;
+    wait_for_answer(&replica, "INFO replication", "master_link_status:up");
+    Some((primary, replica))
+}
+
+/// Two primaries with half of the slots each, and a node without slots. `second` holds more settings of the second.
+fn cluster(second: &str) -> Option<[Daemon; 3]> {
+    let buses = [free_port(), free_port(), free_port()];
+    let node = |n: usize, more: &str| {
+        programs::redis(&format!("cluster-enabled yes\ncluster-port {}\nrepl-diskless-sync-delay 0\n{more}", buses[n]))
+    };
+    let nodes = [node(0, "")?, node(1, second)?, node(2, "")?];
+    redis_cli(nodes[0].port, "CLUSTER ADDSLOTSRANGE 0 8191");
+    redis_cli(nodes[1].port, "CLUSTER ADDSLOTSRANGE 8192 16383");
+    for (n, node) in nodes.iter().enumerate() {
+        redis_cli(node.port, &format!("CLUSTER SET-CONFIG-EPOCH {}", n + 1));
+    }
+    for (from, to) in [(1, 0), (2, 0), (1, 2)] {
+        redis_cli(nodes[from].port, &format!("CLUSTER MEET 127.0.0.1 {} {}", nodes[to].port, buses[to]));
+    }
+    nodes.iter().for_each(|node| wait_for_answer(node, "CLUSTER INFO", "cluster_state:ok"));
+    Some(nodes)
+}
+
+#[test]
+fn a_message_waits_while_its_key_holds_another_type() {
+    let Some(peer) = Peer::start(Redis) else { return };
+    redis_cli(peer.port, "SET orders-later text");
+    each::a_message_waits_for_its_destination(&peer, "WRONGTYPE", |key| {
+        drop(redis_cli(peer.port, &format!("DEL {key}")))
+    });
+}
+
+#[test]
+fn a_message_that_is_too_large_dies_alone() {
+    let Some(peer) = Peer::start(Redis) else { return };
+    each::a_message_that_is_too_large_dies_alone(&peer, "message_max = \"100KiB\"", "brokers.events.message_max");
+}
+
+#[test]
+fn a_stream_is_trimmed_and_ids_are_remembered_only_if_asked() {
+    for (remember, keys) in [("1h", "301"), ("0s", "1")] {
+        let Some(peer) = Peer::start(Redis) else { return };
+        let stage = Stage::sending_to(&peer.url(), &format!("length = 10\nremember = {remember:?}"));
+        stage.publish_lines("orders", &numbered(0..300));
+        let _relay = stage.relay();
+
+        stage.wait_until_delivered(300);
+
+        assert!((10..=110).contains(&peer.read("orders").len()));
+        assert_eq!(redis_cli(peer.port, "DBSIZE"), keys);
+    }
+}
+
+#[test]
+fn messages_follow_the_primary_among_the_servers() {
+    let Some((primary, replica)) = primary_and_replica() else { return };
+    let stage = Stage::sending_to(&url(&[&replica, &primary]), "");
+    let _relay = stage.relay();
+    stage.deliver("orders");
+
+    redis_cli(primary.port, "FAILOVER");
+    wait_for_answer(&replica, "INFO replication", "role:master");
+    stage.deliver("orders");
+
+    assert_eq!(redis_cli(replica.port, "XLEN orders"), "2");
+}
+
+#[test]
+fn messages_follow_the_primary_that_the_sentinels_name() {
+    let Some((primary, replica)) = primary_and_replica() else { return };
+    let Some(sentinel) = programs::sentinel(&primary) else { return };
+    let stage = Stage::sending_to(&url(&[&sentinel]), "sentinel = \"shop\"");
+    let _relay = stage.relay();
+    stage.deliver("orders");
+    wait_for_answer(&replica, "XLEN orders", "1");
+    wait_for_answer(&sentinel, "SENTINEL REPLICAS shop", "master-link-status\nok");
+
+    primary.kill();
+    stage.deliver("orders");
+
+    assert_eq!(redis_cli(replica.port, "XLEN orders"), "2");
+}
+
+#[test]
+fn a_cluster_takes_streams_of_all_nodes_also_after_a_failover() {
+    let Some([first, second, spare]) = cluster("") else { return };
+    wait_for_answer(&spare, &format!("CLUSTER REPLICATE {}", redis_cli(second.port, "CLUSTER MYID")), "OK");
+    let streams = ["orders1", "orders2", "orders3", "orders4", "orders{eu}"];
+    let stage = Stage::sending_to(&url(&[&first]), "");
+    let _relay = stage.relay();
+    streams.iter().for_each(|stream| drop(stage.deliver(stream)));
+    assert!([&first, &second].iter().all(|node| redis_cli(node.port, "DBSIZE") != "0"));
+    wait_for_answer(&spare, "DBSIZE", &redis_cli(second.port, "DBSIZE"));
+
+    second.kill();
+    redis_cli(spare.port, "CLUSTER FAILOVER TAKEOVER");
+    streams.iter().for_each(|stream| drop(stage.deliver(stream)));
+
+    assert_eq!(streams.map(|stream| redis_cli(first.port, &format!("XLEN {stream}"))), ["2"; 5]);
+}
+
+#[test]
+fn the_nodes_that_a_cluster_names_pass_the_guard() {
+    let Some(nodes) = cluster("bind 127.0.0.1 127.0.0.2\ncluster-announce-ip 127.0.0.2") else { return };
+
+    let stage = Stage::sending_to(&url(&[&nodes[0]]), "private_networks = [\"127.0.0.1\"]");
+
+    stage.wait_for_finding("fail", "add \"127.0.0.2\" to private_networks");
+}

@@ -1,0 +1,42 @@
+//! librdkafka's mock of a Kafka cluster, in this process.
+
+use std::ffi::CString;
+
+use rdkafka::ClientConfig;
+use rdkafka::bindings::{rd_kafka_handle_mock_cluster, rd_kafka_mock_broker_set_host_port};
+use rdkafka::mocking::MockCluster;
+use rdkafka::producer::{BaseProducer, DefaultProducerContext, Producer as _};
+
+pub const PARTITIONS: i32 = 7;
+
+/// The client that owns the cluster.
+pub struct Mock(BaseProducer);
+
+impl Mock {
+    pub fn start(servers: u32) -> Mock {
+        Mock(ClientConfig::new().set("test.mock.num.brokers", servers.to_string()).create().expect("a mock cluster"))
+    }
+
+    pub fn cluster(&self) -> MockCluster<'_, DefaultProducerContext> {
+        self.0.client().mock_cluster().expect("a mock cluster")
+    }
+
+    /// The port of the first server.
+    pub fn port(&self) -> u16 {
+        let servers = self.cluster().bootstrap_servers();
+        servers.split([':', ',']).nth(1).and_then(|port| port.parse().ok()).expect("a port")
+    }
+
+    /// Makes the cluster name another address for one of its servers, which are counted from 1.
+    #[allow(
+        unsafe_code,
+        reason = "rdkafka does not wrap it; the cluster lives as long as its client, and copies the name"
+    )]
+    pub fn advertise(&self, server: i32, host: &str, port: u16) {
+        let host = CString::new(host).expect("a name");
+        unsafe {
+            let cluster = rd_kafka_handle_mock_cluster(self.0.client().native_ptr());
+            rd_kafka_mock_broker_set_host_port(cluster, server, host.as_ptr(), port.into());
+        }
+    }
+}

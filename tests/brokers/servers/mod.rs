@@ -1,0 +1,158 @@
+//! Brokers for tests and for the benchmark, on loopback.
+
+pub mod daemon;
+pub mod mock;
+pub mod programs;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::{Arc, Weak};
+
+use daemon::Daemon;
+use mock::{Mock, PARTITIONS};
+use outboxd::brokers::Protocol;
+use outboxd_test_support::proxy::Proxy;
+use outboxd_test_support::repository;
+use outboxd_test_support::tools::tool;
+use parking_lot::Mutex;
+use programs::{PASSWORD, RabbitMq};
+use serde::Deserialize;
+use serde_json::Value;
+
+/// A broker of any protocol.
+pub struct Peer {
+    pub protocol: Protocol,
+    pub port: u16,
+    pub server: Server,
+    python: PathBuf,
+}
+
+pub enum Server {
+    Mock(Mock),
+    RabbitMq(Arc<RabbitMq>),
+    Other(Daemon),
+}
+
+/// A message as another client reads it.
+#[derive(Debug, Deserialize)]
+pub struct Stored {
+    pub id: String,
+    pub key: Option<String>,
+    pub headers: BTreeMap<String, String>,
+    pub body: Option<String>,
+    /// The facts that only this protocol has.
+    pub more: Value,
+}
+
+impl Peer {
+    /// Starts a broker for one test alone.
+    pub fn start(protocol: Protocol) -> Option<Peer> {
+        let server = match protocol {
+            Protocol::Kafka => Server::Mock(Mock::start(1)),
+            Protocol::Amqp => Server::RabbitMq(Arc::new(programs::rabbitmq()?)),
+            Protocol::Nats => Server::Other(programs::nats(&programs::nats_users())?),
+            Protocol::Redis => Server::Other(programs::redis("")?),
+        };
+        Peer::of(protocol, server)
+    }
+
+    /// A broker that the test does not kill. RabbitMQ takes seconds to start, so tests that overlap share one.
+    pub fn shared(protocol: Protocol) -> Option<Peer> {
+        static RUNNING: Mutex<Weak<RabbitMq>> = Mutex::new(Weak::new());
+        if protocol != Protocol::Amqp {
+            return Peer::start(protocol);
+        }
+        let mut running = RUNNING.lock();
+        let server = running.upgrade().or_else(|| programs::rabbitmq().map(Arc::new))?;
+        *running = Arc::downgrade(&server);
+        Peer::of(protocol, Server::RabbitMq(server))
+    }
+
+    pub fn of(protocol: Protocol, server: Server) -> Option<Peer> {
+        tool("kcat")?;
+        let port = match &server {
+            Server::Mock(mock) => mock.port(),
+            Server::RabbitMq(rabbitmq) => rabbitmq.server.port,
+            Server::Other(daemon) => daemon.port,
+        };
+        Some(Peer { protocol, port, server, python: tool("broker-readers")?.join("bin/python") })
+    }
+
+    pub fn scheme(&self) -> String {
+        format!("{:?}", self.protocol).to_lowercase()
+    }
+
+    pub fn url(&self) -> String {
+        self.url_at(self.port)
+    }
+
+    /// The URL with its login, for a port that leads to the broker.
+    pub fn url_at(&self, port: u16) -> String {
+        let login = if self.protocol == Protocol::Kafka { String::new() } else { format!("shop:{PASSWORD}@") };
+        format!("{}://{login}127.0.0.1:{port}", self.scheme())
+    }
+
+    /// Puts a proxy before the broker.
+    pub fn proxy(&self) -> Proxy {
+        let proxy = Proxy::before_port(self.port);
+        if let Server::Mock(mock) = &self.server {
+            mock.advertise(1, "127.0.0.1", proxy.port());
+        }
+        proxy
+    }
+
+    pub fn mock(&self) -> &Mock {
+        let Server::Mock(mock) = &self.server else { panic!("it is no mock") };
+        mock
+    }
+
+    /// Creates a topic, queue or stream with a new name.
+    pub fn destination(&self) -> String {
+        let name = format!("orders{}", fastrand::u32(..));
+        self.create(&name);
+        name
+    }
+
+    pub fn create(&self, destination: &str) {
+        match &self.server {
+            Server::Mock(mock) => mock.cluster().create_topic(destination, PARTITIONS, 1).expect("a topic"),
+            _ if self.protocol == Protocol::Redis => {}
+            _ => drop(self.client("create", destination)),
+        }
+    }
+
+    pub fn read(&self, destination: &str) -> Vec<Stored> {
+        self.client("read", destination)
+    }
+
+    pub fn ids(&self, destination: &str) -> Vec<String> {
+        self.read(destination).into_iter().map(|stored| stored.id).collect()
+    }
+
+    fn client(&self, verb: &str, destination: &str) -> Vec<Stored> {
+        let mut client = Command::new(&self.python);
+        client.arg(repository().join("tests/brokers/servers/client.py"));
+        let output =
+            client.args([&self.scheme(), &self.port.to_string(), verb, destination]).output().expect("it runs");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        serde_json::from_slice(&output.stdout).expect("messages")
+    }
+
+    /// Kills the server. The mock only closes its connections and its port.
+    pub fn kill(&self) {
+        match &self.server {
+            Server::Mock(mock) => mock.cluster().broker_down(1).expect("it is down"),
+            Server::RabbitMq(rabbitmq) => rabbitmq.server.kill(),
+            Server::Other(daemon) => daemon.kill(),
+        }
+    }
+
+    pub fn revive(&self) {
+        match &self.server {
+            Server::Mock(mock) => mock.cluster().broker_up(1).expect("it is up"),
+            Server::RabbitMq(rabbitmq) => rabbitmq.server.start(),
+            Server::Other(daemon) => daemon.start(),
+        }
+    }
+}

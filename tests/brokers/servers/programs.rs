@@ -1,0 +1,104 @@
+//! The settings of each server. The user `shop` may write to destinations that begin with `orders`.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use outboxd_test_support::tools::tool;
+use serde_json::json;
+
+use super::daemon::{Daemon, free_port};
+
+pub const PASSWORD: &str = "s3cret-canary";
+
+/// A tool's folder is a link in root's home, which no other user can follow.
+fn program(name: &str, file: &str) -> Option<PathBuf> {
+    Some(tool(name)?.canonicalize().expect("a folder").join(file))
+}
+
+pub struct RabbitMq {
+    pub server: Daemon,
+    /// Erlang's name server. RabbitMQ would start one that never ends.
+    _names: Daemon,
+}
+
+pub fn rabbitmq() -> Option<RabbitMq> {
+    let program = program("rabbitmq", "rabbitmq-server")?;
+    let names = Daemon::new("/usr/bin/epmd", "-port {port} -address 127.0.0.1").started();
+    let definitions = json!({
+        "vhosts": [{"name": "/"}],
+        "users": [
+            {"name": "admin", "password": "admin-password", "tags": ""},
+            {"name": "shop", "password": PASSWORD, "tags": ""},
+        ],
+        "permissions": [
+            {"user": "admin", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"},
+            {"user": "shop", "vhost": "/", "configure": "^$", "write": "^(orders|amq.default|amq.topic)", "read": "^$"},
+        ],
+    });
+    let settings = "listeners.tcp.1 = 127.0.0.1:{port}\nload_definitions = {folder}/definitions.json\n\
+        max_message_size = 100000\ndisk_free_limit.absolute = 1MB\n";
+    let erlang = "+sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}";
+    let server = Daemon::new(program, "")
+        .file("definitions.json", &definitions.to_string())
+        .file("rabbitmq.conf", settings)
+        .file("plugins", "[].")
+        // The script then becomes the server, and a kill reaches it.
+        .variable("RUNNING_UNDER_SYSTEMD", true)
+        .variable("ERL_EPMD_PORT", names.port)
+        .variable("RABBITMQ_DIST_PORT", free_port())
+        .variable("RABBITMQ_NODENAME", "rabbit@localhost")
+        .variable("RABBITMQ_CONFIG_FILE", "{folder}/rabbitmq.conf")
+        .variable("RABBITMQ_CONF_ENV_FILE", "{folder}/none")
+        .variable("RABBITMQ_ENABLED_PLUGINS_FILE", "{folder}/plugins")
+        .variable("RABBITMQ_MNESIA_BASE", "{folder}/data")
+        .variable("RABBITMQ_LOG_BASE", "{folder}")
+        .variable("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", erlang);
+    Some(RabbitMq { server: server.started(), _names: names })
+}
+
+pub fn nats(settings: &str) -> Option<Daemon> {
+    let server = Daemon::new(program("nats", "nats-server")?, "-a 127.0.0.1 -p {port} -js -sd {folder} -c nats.conf");
+    Some(server.file("nats.conf", settings).started())
+}
+
+pub fn nats_users() -> String {
+    let rights = json!({"publish": {"deny": ["forbidden"]}, "subscribe": ["_INBOX.>"]});
+    let shop = json!({"user": "shop", "password": PASSWORD, "permissions": rights});
+    format!("authorization: {:#}\n", json!({"users": [{"user": "admin", "password": "admin-password"}, shop]}))
+}
+
+/// Starts Redis with the rights that docs/brokers.md asks for.
+pub fn redis(settings: &str) -> Option<Daemon> {
+    let rights = "~orders* ~{*}*:outboxd:* +eval +set +xadd +cluster|slots +asking +ping +readonly";
+    let settings = format!("save \"\"\nappendonly yes\nuser shop on >{PASSWORD} {rights}\n{settings}\n");
+    redis_server("", &settings)
+}
+
+pub fn sentinel(primary: &Daemon) -> Option<Daemon> {
+    let times = "sentinel down-after-milliseconds shop 1000\nsentinel failover-timeout shop 3000";
+    redis_server("--sentinel", &format!("sentinel monitor shop 127.0.0.1 {} 1\n{times}\n", primary.port))
+}
+
+fn redis_server(arguments: &str, settings: &str) -> Option<Daemon> {
+    let server = Daemon::new(program("redis", "redis-server")?, &format!("redis.conf {arguments}"));
+    Some(server.file("redis.conf", &format!("bind 127.0.0.1\nport {{port}}\n{settings}")).started())
+}
+
+/// Sends one command by Redis's own client, which follows a cluster's redirections.
+pub fn redis_cli(port: u16, command: &str) -> String {
+    let mut cli = Command::new("redis-cli");
+    cli.args(["-c", "-h", "127.0.0.1", "-p", &port.to_string()]).args(command.split(' '));
+    String::from_utf8_lossy(&cli.output().expect("redis-cli runs").stdout).trim().into()
+}
+
+/// Prepares tansu, which keeps its messages in memory. `ADVERTISED_LISTENER_URL` is still to be set.
+pub fn tansu() -> Option<Daemon> {
+    let arguments = "broker --listener-url tcp://127.0.0.1:{port} --storage-engine memory://tansu/";
+    Some(Daemon::new(program("tansu", "bin/tansu")?, arguments).copied())
+}
+
+/// Starts a port with mutual TLS before `port`. With a `login` it asks for Kafka's SASL too.
+pub fn front(port: u16, certificate: &str, login: &str) -> Daemon {
+    let front = Daemon::new("/usr/bin/python3", &format!("front.py {{port}} {port} {certificate} {login}"));
+    front.file("front.py", include_str!("front.py")).started()
+}

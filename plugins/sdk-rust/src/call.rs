@@ -1,26 +1,41 @@
 //! The message in hand: a plugin has one at a time.
 
+use std::cell::RefCell;
 use std::panic::PanicHookInfo;
 use std::sync::Once;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::Failure;
 
-/// Requests that this message's handler has sent.
-static REQUESTS: AtomicU32 = AtomicU32::new(0);
+/// The part of a call between two checkpoints.
+#[derive(Default)]
+struct Step {
+    key: String,
+    requests: u32,
+}
+
+thread_local! {
+    static STEP: RefCell<Step> = RefCell::default();
+}
 
 /// Calls the handler for one message.
 pub fn run(deliver: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
     static HOOKED: Once = Once::new();
     HOOKED.call_once(|| std::panic::set_hook(Box::new(tell)));
     // A reused instance has counted those of the message before.
-    REQUESTS.store(0, Ordering::Relaxed);
+    STEP.set(Step::default());
     deliver()
 }
 
-/// The number of the next request of this message, from 1.
-pub(crate) fn next_request() -> u32 {
-    REQUESTS.fetch_add(1, Ordering::Relaxed) + 1
+/// The idempotency key of the next request: the step's KEY, then `KEY-2`, `KEY-3`. Each step counts anew, so that it sends the same keys
+/// in an attempt that skips the steps before it.
+pub(crate) fn next_request_key(key: String) -> String {
+    STEP.with_borrow_mut(|step| {
+        if step.key != key {
+            *step = Step { key: key.clone(), requests: 0 };
+        }
+        step.requests += 1;
+        if step.requests == 1 { key } else { format!("{key}-{}", step.requests) }
+    })
 }
 
 /// Says what went wrong, then at which place: it becomes the message's error.
@@ -29,5 +44,17 @@ fn tell(panic: &PanicHookInfo) {
     match panic.location() {
         Some(place) => eprintln!("panic: {cause}, at {}:{}", place.file(), place.line()),
         None => eprintln!("panic: {cause}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_request_has_a_key_of_its_own_and_each_step_counts_anew() {
+        let keys = ["ID", "ID", "ID", "ID-s1", "ID-s1"].map(|step| next_request_key(step.into()));
+
+        assert_eq!(keys, ["ID", "ID-2", "ID-3", "ID-s1", "ID-s1-2"]);
     }
 }

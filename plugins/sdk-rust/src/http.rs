@@ -6,12 +6,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::bindings::outboxd::plugin::http::{self, HttpError};
-use crate::{Failure, call, cancel, context, retry, retry_after};
+use crate::{Failure, call, context, milliseconds, or_header, retry, retry_after, to_json};
 
 /// A request of a message.
 ///
 /// The first one of a message carries the message's id as `idempotency-key`, the next ones `ID-2`, `ID-3`. They are the same at every
-/// attempt. A key that is set by [`Request::header`] replaces it.
+/// attempt. After a checkpoint they begin anew, from `ID-s1`. A key that is set by [`Request::header`] replaces it.
 #[must_use = "a request goes out when it is sent"]
 pub struct Request(http::Request);
 
@@ -48,7 +48,7 @@ impl Request {
 
     /// For the whole exchange. The call's own deadline stands above it.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.0.timeout_ms = Some(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
+        self.0.timeout_ms = Some(milliseconds(timeout));
         self
     }
 
@@ -59,33 +59,21 @@ impl Request {
     }
 
     /// Sends `value` as JSON.
-    pub fn json(self, value: &impl Serialize) -> Result<Self, Failure> {
-        let body = serde_json::to_vec(value).map_err(|error| cancel(format!("the body is no JSON: {error}")))?;
-        Ok(self.or_header("content-type", || "application/json".into()).body(body))
+    pub fn json(mut self, value: &impl Serialize) -> Result<Self, Failure> {
+        or_header(&mut self.0.headers, "content-type", "application/json".into());
+        Ok(self.body(to_json("body", value)?))
     }
 
     /// Sends the request and waits for the whole answer. If none comes the message is tried again.
-    pub fn send(self) -> Result<Answer, Failure> {
-        let number = call::next_request();
-        let mut request = self.or_header("idempotency-key", || idempotency_key(context::idempotency_key(), number));
+    pub fn send(mut self) -> Result<Answer, Failure> {
+        or_header(&mut self.0.headers, "idempotency-key", call::next_request_key(context::idempotency_key()));
         if let Some(parent) = context::traceparent() {
-            request = request.or_header("traceparent", || parent);
+            or_header(&mut self.0.headers, "traceparent", parent);
         }
         let http::Response { status, headers, body } =
-            http::send(&request.0).map_err(|error| retry(no_answer(error), None))?;
+            http::send(&self.0).map_err(|error| retry(no_answer(error), None))?;
         Ok(Answer { status, headers, body })
     }
-
-    /// Adds a header unless there is one of its name.
-    fn or_header(self, name: &str, value: impl FnOnce() -> String) -> Self {
-        let is_there = self.0.headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
-        if is_there { self } else { self.header(name, value()) }
-    }
-}
-
-/// The idempotency key of a message's request, counted from 1.
-fn idempotency_key(id: String, number: u32) -> String {
-    if number == 1 { id } else { format!("{id}-{number}") }
 }
 
 impl Answer {
@@ -160,11 +148,6 @@ mod tests {
             "{}",
             retry.reason.len()
         );
-    }
-
-    #[test]
-    fn each_request_of_a_message_has_a_key_of_its_own() {
-        assert_eq!([1, 2, 3].map(|number| idempotency_key("ID".into(), number)), ["ID", "ID-2", "ID-3"]);
     }
 
     #[test]

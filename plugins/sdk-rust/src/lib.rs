@@ -16,10 +16,13 @@
 
 use std::time::Duration;
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub mod broker;
 mod call;
 pub mod http;
+pub mod outbox;
 mod retry_after;
 
 #[doc(hidden)]
@@ -80,6 +83,20 @@ pub fn handle<T: DeserializeOwned>(
     deliver(payload, message)
 }
 
+/// Keeps `value` as JSON beside the message, durably, for [`saved`] in a later attempt. A new step begins, with idempotency keys of its
+/// own. If the checkpoint cannot be written, the host ends the attempt here.
+pub fn save(value: &impl Serialize) -> Result<(), Failure> {
+    context::save(&to_json("checkpoint", value)?);
+    Ok(())
+}
+
+/// The last checkpoint of this message; read it before the first request. If it has another shape the message waits, since another version
+/// of the plugin may read it.
+pub fn saved<T: DeserializeOwned>() -> Result<Option<T>, Failure> {
+    let read = context::saved().map(|checkpoint| serde_json::from_slice(&checkpoint)).transpose();
+    read.map_err(|error| retry(format!("the checkpoint is not what this plugin reads: {error}"), None))
+}
+
 /// Stands for a secret's value in a header: `format!("Bearer {}", secret("API_KEY"))`. The host fills it in on the way out, if
 /// the manifest grants it to the request's host.
 pub fn secret(name: &str) -> String {
@@ -100,7 +117,7 @@ pub fn cancel(reason: impl Into<String>) -> Failure {
 /// Tries again after `after`, or by the topic's backoff if there is none.
 #[must_use = "a failure that is not returned passes for a delivery"]
 pub fn retry(reason: impl Into<String>, after: Option<Duration>) -> Failure {
-    let after_ms = after.map(|after| u64::try_from(after.as_millis()).unwrap_or(u64::MAX));
+    let after_ms = after.map(milliseconds);
     Failure::Retry(bindings::outboxd::plugin::messages::Retry { reason: cropped(reason.into()), after_ms })
 }
 
@@ -123,6 +140,26 @@ pub fn setting(name: &str) -> Result<String, Failure> {
         Ok(Some(value)) => Ok(value),
         Ok(None) => Err(retry(format!("the manifest has no {name:?} in [settings]"), None)),
         Err(error) => Err(retry(format!("settings cannot be read: {error:?}"), None)),
+    }
+}
+
+/// All of `[settings]` in the manifest, as names and values.
+pub fn settings() -> Result<Vec<(String, String)>, Failure> {
+    bindings::wasi::config::store::get_all().map_err(|error| retry(format!("settings cannot be read: {error:?}"), None))
+}
+
+fn to_json(what: &str, value: &impl Serialize) -> Result<Vec<u8>, Failure> {
+    serde_json::to_vec(value).map_err(|error| cancel(format!("the {what} is no JSON: {error}")))
+}
+
+fn milliseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Adds a header unless there is one of its name.
+fn or_header(headers: &mut Vec<(String, String)>, name: &str, value: String) {
+    if !headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name)) {
+        headers.push((name.into(), value));
     }
 }
 

@@ -12,10 +12,20 @@ const char *own_text(uint8_t *bytes, size_t length);
 
 plugin_string_t borrowed(const char *text);
 
-// The number of the next request of this message, from 1.
-unsigned next_request(void);
+// The idempotency key of the next request: KEY, KEY-2, KEY-3. Each step counts anew, so that it sends the same keys in an attempt that
+// skips the steps before it.
+const char *next_key(void);
 
-// Forgets what failed so far.
-void forget(outboxd_failure *failure);
+// Headers as the contract takes them, with room for two more.
+plugin_list_tuple2_string_string_t pairs(const outboxd_header *given);
+
+// The same with the trace context, if there is one.
+plugin_list_tuple2_string_string_t traced(const outboxd_header *given);
+
+// Keeps the failure until the handler dismisses it, whatever succeeds later.
+void keep_failure(void);
+
+// Forgets what failed so far, unless it is kept: the handler went on, and a request was answered.
+void went_on(outboxd_failure *failure);
 
 #endif

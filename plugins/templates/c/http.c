@@ -81,8 +81,7 @@ static void add_default(plugin_list_tuple2_string_string_t *headers, const char 
     headers->ptr[headers->len++] = (plugin_tuple2_string_string_t){borrowed(name), borrowed(value)};
 }
 
-// The handler's headers, and those that every request has.
-static plugin_list_tuple2_string_string_t all_headers(const outboxd_header *given)
+plugin_list_tuple2_string_string_t pairs(const outboxd_header *given)
 {
     size_t count = 0;
     while (given != NULL && given[count].name != NULL)
@@ -90,12 +89,13 @@ static plugin_list_tuple2_string_string_t all_headers(const outboxd_header *give
     plugin_list_tuple2_string_string_t headers = {own(malloc((count + 2) * sizeof *headers.ptr)), count};
     for (size_t i = 0; i < count; i++)
         headers.ptr[i] = (plugin_tuple2_string_string_t){borrowed(given[i].name), borrowed(given[i].value)};
+    return headers;
+}
 
-    plugin_string_t id, parent;
-    outboxd_plugin_context_idempotency_key(&id);
-    const char *key = own_text(id.ptr, id.len);
-    unsigned number = next_request();
-    add_default(&headers, "idempotency-key", number > 1 ? textf("%s-%u", key, number) : key);
+plugin_list_tuple2_string_string_t traced(const outboxd_header *given)
+{
+    plugin_list_tuple2_string_string_t headers = pairs(given);
+    plugin_string_t parent;
     if (outboxd_plugin_context_traceparent(&parent))
         add_default(&headers, "traceparent", own_text(parent.ptr, parent.len));
     return headers;
@@ -132,15 +132,15 @@ const outboxd_answer *request(const char *method, const char *url, const outboxd
         return NULL;
     }
     outboxd_plugin_http_request_t request = {
-        .method = borrowed(method), .url = borrowed(url), .headers = all_headers(headers), .body = body};
+        .method = borrowed(method), .url = borrowed(url), .headers = traced(headers), .body = body};
+    add_default(&request.headers, "idempotency-key", next_key());
     outboxd_plugin_http_response_t response;
     outboxd_plugin_http_http_error_t error;
     if (!outboxd_plugin_http_send(&request, &response, &error)) {
         (void)!retry(failure, -1, "no answer: %s", no_answer(&error));
         return NULL;
     }
-    // The handler went on after the failure, so this answer counts.
-    forget(failure);
+    went_on(failure);
     return own_answer(response);
 }
 

@@ -16,8 +16,12 @@ typedef struct owned {
 
 static owned *all_owned;
 
-// The handler's own failure, and the requests that it has sent so far.
+// The handler's own failure.
 static outboxd_failure *handed;
+static bool is_failure_kept;
+
+// The key of the step, which is the part of a call between two checkpoints, and its requests so far.
+static const char *step;
 static unsigned requests;
 
 // A failure's tag before anything failed.
@@ -51,17 +55,39 @@ plugin_string_t borrowed(const char *text)
     return string;
 }
 
-unsigned next_request(void)
+const char *next_key(void)
 {
-    return ++requests;
+    plugin_string_t given;
+    outboxd_plugin_context_idempotency_key(&given);
+    const char *key = own_text(given.ptr, given.len);
+    requests = strcmp(key, step) == 0 ? requests + 1 : 1;
+    step = key;
+    return requests == 1 ? key : textf("%s-%u", key, requests);
 }
 
-void forget(outboxd_failure *failure)
+static void forget(outboxd_failure *failure)
 {
     if (failure == handed && failure->tag != NOTHING_FAILED) {
         exports_outboxd_plugin_handler_failure_free(failure);
         failure->tag = NOTHING_FAILED;
     }
+}
+
+void keep_failure(void)
+{
+    is_failure_kept = true;
+}
+
+void went_on(outboxd_failure *failure)
+{
+    if (!is_failure_kept)
+        forget(failure);
+}
+
+void dismiss(outboxd_failure *failure)
+{
+    is_failure_kept = false;
+    forget(failure);
 }
 
 // rand() begins with the same number in every instance, unless it is told another one.
@@ -76,7 +102,8 @@ static void seed(void)
 bool exports_outboxd_plugin_handler_handle(outboxd_message *message, outboxd_failure *failure)
 {
     seed();
-    requests = 0;
+    step = "";
+    is_failure_kept = false;
     handed = failure;
     failure->tag = NOTHING_FAILED;
     bool delivered = deliver(message, failure);

@@ -8,7 +8,7 @@
 
 #include "gen/plugin.h"
 
-// The compiler warns if a result is not used: a failure that is not returned would pass for a delivery.
+// The build fails if a result is not used: a failure that is not returned would pass for a delivery.
 #define OUTBOXD_RESULT __attribute__((warn_unused_result))
 
 typedef exports_outboxd_plugin_handler_message_t outboxd_message;
@@ -51,7 +51,7 @@ typedef struct {
 // says to try again.
 //
 // The first request of a message carries the message's id as idempotency-key, the next ones ID-2, ID-3. They are the same at every
-// attempt. A key among the headers replaces it.
+// attempt. After a checkpoint they begin anew, from ID-s1. A key among the headers replaces it.
 OUTBOXD_RESULT const outboxd_answer *request(const char *method, const char *url, const outboxd_header *headers,
                                              plugin_list_u8_t body, outboxd_failure *failure);
 
@@ -60,6 +60,45 @@ OUTBOXD_RESULT const outboxd_answer *get(const char *url, const outboxd_header *
 
 // The same, for a body that is JSON, with POST and no further headers.
 OUTBOXD_RESULT const outboxd_answer *post_json(const char *url, plugin_list_u8_t body, outboxd_failure *failure);
+
+// A message for a broker. All but the destination may be left out.
+typedef struct {
+    // Kafka's topic, NATS's subject, Redis's stream, or RabbitMQ's queue or exchange/routing-key.
+    const char *destination;
+    // Without a body the message is Kafka's tombstone.
+    plugin_list_u8_t body;
+    // Kafka chooses the partition by it.
+    const char *key;
+    // A repetition is recognised by it. Default: the step's idempotency key KEY, then KEY-2, KEY-3.
+    const char *id;
+    const outboxd_header *headers;
+} outboxd_outgoing;
+
+// Sends a message, and returns true when the broker has confirmed it. Else failure says to give up if the message itself is wrong, or to
+// try again. The attempt then fails whatever succeeds later, unless the handler calls dismiss.
+OUTBOXD_RESULT bool send_to_broker(const char *broker, outboxd_outgoing message, outboxd_failure *failure);
+
+// Drops what failed so far, for a handler that goes another way.
+void dismiss(outboxd_failure *failure);
+
+// A message for the outbox. All but the topic and the payload, which is JSON, may be left out.
+typedef struct {
+    const char *topic;
+    plugin_list_u8_t payload;
+    const char *key;
+    const outboxd_header *headers;
+    // The wait before the first attempt.
+    uint64_t delay_ms;
+} outboxd_new_message;
+
+// Publishes a message in the transaction that marks this one delivered. If it is wrong or not granted, the host ends the attempt here.
+void publish(outboxd_new_message message);
+
+// Keeps bytes beside the message, durably, for saved in a later attempt. A new step begins, with keys of its own.
+void save(plugin_list_u8_t checkpoint);
+
+// Reads the last checkpoint of this message, or returns false. Call it before the first request.
+bool saved(plugin_list_u8_t *checkpoint);
 
 // Text as printf writes it: a string, and the body of a request.
 const char *textf(const char *format, ...) __attribute__((format(printf, 1, 2)));

@@ -1,10 +1,12 @@
-// Short functions for requests, secrets, settings and the log. Change them as you like.
+// Short functions for requests, messages, checkpoints, secrets, settings and the log. Change them as you like.
 import { get as settingOf } from 'wasi:config/store@0.2.0-rc.1';
 import { log as logLine } from 'wasi:logging/logging@0.1.0-draft';
 import { cancel, noAnswer, retry } from './runtime/answers.ts';
 import { exchange, retryAfterMs } from './runtime/http.ts';
 
 export type { Failure } from './runtime/answers.ts';
+export type { PublishOptions, SendOptions } from './runtime/messages.ts';
+export { publish, save, saved, sendToBroker } from './runtime/messages.ts';
 export { cancel, retry };
 
 export interface Message {

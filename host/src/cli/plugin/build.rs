@@ -18,8 +18,10 @@ use crate::cli::output;
 use crate::cli::settings::WrongSettings;
 use crate::plugin::{Kind, kind, one_line};
 
-/// Name of the contract's only export in a core module.
-const HANDLE: &str = "outboxd:plugin/handler@1.0.0#handle";
+/// The version of `wit/v1`.
+const NEWEST: &str = "1.1.0";
+/// The versions of the contract that a module may be compiled for.
+const VERSIONS: [&str; 2] = [NEWEST, "1.0.0"];
 /// World with all imports of the contract. A component keeps only those that its module uses.
 const WORLD: &str = "plugin-wasi-http";
 
@@ -59,7 +61,8 @@ fn component_of(mut module: Vec<u8>) -> Result<Vec<u8>, String> {
     let surface = Surface::of(&module).map_err(broken)?;
     surface.check()?;
     if !surface.says_its_world {
-        let (resolve, world) = contract().map_err(|error| format!("the contract in this binary: {error:#}"))?;
+        let (resolve, world) =
+            contract(surface.version()?).map_err(|error| format!("the contract in this binary: {error:#}"))?;
         embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)
             .map_err(|error| one_line(&error))?;
     }
@@ -70,7 +73,7 @@ fn component_of(mut module: Vec<u8>) -> Result<Vec<u8>, String> {
 }
 
 /// Parses the contract, which is part of the project templates, and finds the world to build for.
-fn contract() -> anyhow::Result<(Resolve, wit_parser::WorldId)> {
+fn contract(version: &str) -> anyhow::Result<(Resolve, wit_parser::WorldId)> {
     // A package is either one file or all files of a folder below deps.
     let mut packages: BTreeMap<&str, SourceMap> = BTreeMap::new();
     for (path, text) in templates::WIT {
@@ -86,7 +89,15 @@ fn contract() -> anyhow::Result<(Resolve, wit_parser::WorldId)> {
     let mut resolve = Resolve::default();
     let package = resolve.push_groups(parse(main)?, deps)?;
     let world = resolve.select_world(&[package], Some(WORLD))?;
+    // Exports are matched by their exact name. An earlier version is a part of the newest one, and a component keeps only the functions
+    // that its module uses: the number is all that differs.
+    resolve.packages[package].name.version = Some(version.parse()?);
     Ok((resolve, world))
+}
+
+/// Name of the contract's only export in a core module.
+fn handle(version: &str) -> String {
+    format!("outboxd:plugin/handler@{version}#handle")
 }
 
 /// Imports and exports of a core module.
@@ -123,18 +134,21 @@ impl Surface {
         Ok(surface)
     }
 
+    /// The version of the contract that the module's export names.
+    fn version(&self) -> Result<&'static str, String> {
+        VERSIONS.into_iter().find(|version| self.exports.contains(&handle(version))).ok_or_else(|| {
+            let listed = if self.exports.is_empty() { "nothing".to_owned() } else { self.exports.join(", ") };
+            let listed = outboxd_core::safe_text(&listed, 500);
+            format!("it exports {listed}, but no {:?}, which is what a relay calls", handle(NEWEST))
+        })
+    }
+
     /// Finds common mistakes, and says what to do about them.
     fn check(&self) -> Result<(), String> {
-        let has = |wanted: &str| self.exports.iter().any(|export| export == wanted);
-        if has("_start") {
+        if self.exports.iter().any(|export| export == "_start") {
             return Err("it is a program, with a `_start` that runs once; build it as a reactor: \
                 `-mexec-model=reactor` for clang, `-buildmode=c-shared` for Go"
                 .into());
-        }
-        if !self.says_its_world && !has(HANDLE) {
-            let listed = if self.exports.is_empty() { "nothing".to_owned() } else { self.exports.join(", ") };
-            let listed = outboxd_core::safe_text(&listed, 500);
-            return Err(format!("it exports {listed}, but no {HANDLE:?}, which is what a relay calls"));
         }
         // The names of interfaces have a colon.
         let is_known = |module: &str| module.contains(':') || module == ADAPTER_NAME;
@@ -158,7 +172,7 @@ mod tests {
     use super::*;
 
     const HANDLER: &str = r#"
-        (func (export "outboxd:plugin/handler@1.0.0#handle")
+        (func (export "outboxd:plugin/handler@1.1.0#handle")
             (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i64) (result i32) unreachable)
         (memory (export "memory") 1)
         (func (export "cabi_realloc") (param i32 i32 i32 i32) (result i32) unreachable)"#;
@@ -171,20 +185,39 @@ mod tests {
     fn a_module_becomes_a_component_with_the_imports_that_it_uses() {
         let component = built(
             r#"(import "wasi_snapshot_preview1" "random_get" (func (param i32 i32) (result i32)))
-            (import "outboxd:plugin/context@1.0.0" "deadline-ms" (func (result i64)))"#,
+            (import "outboxd:plugin/context@1.1.0" "deadline-ms" (func (result i64)))"#,
             HANDLER,
         )
         .unwrap();
 
         assert_eq!(kind(&component), Ok(Kind::Component));
         let text = String::from_utf8_lossy(&component).into_owned();
-        assert!(text.contains("outboxd:plugin/context@1.0.0") && text.contains("wasi:random/random@0.2"));
-        assert!(!text.contains("outboxd:plugin/secrets@1.0.0") && !text.contains("wasi:http/outgoing-handler"));
+        assert!(text.contains("outboxd:plugin/context@1.1.0") && text.contains("wasi:random/random@0.2"));
+        assert!(!text.contains("outboxd:plugin/secrets@1.1.0") && !text.contains("wasi:http/outgoing-handler"));
+    }
+
+    #[test]
+    fn a_module_of_an_earlier_contract_becomes_a_component_of_that_contract() {
+        let import = r#"(import "outboxd:plugin/context@1.0.0" "deadline-ms" (func (result i64)))"#;
+
+        let component = built(import, &HANDLER.replace(NEWEST, "1.0.0")).unwrap();
+
+        // A relay that speaks only 1.0 would refuse the later version's number and functions.
+        let text = String::from_utf8_lossy(&component).into_owned();
+        assert!(text.contains("outboxd:plugin/messages@1.0.0"));
+        assert!(!text.contains("@1.1.0") && !text.contains("saved") && !text.contains("brokers"));
+    }
+
+    #[test]
+    fn the_newest_version_is_that_of_the_templates() {
+        let package = format!("package outboxd:plugin@{NEWEST};");
+
+        assert!(templates::WIT.iter().any(|(_, text)| text.contains(&package)));
     }
 
     #[test]
     fn a_module_that_names_its_world_keeps_it() {
-        let (resolve, _) = contract().unwrap();
+        let (resolve, _) = contract(NEWEST).unwrap();
         let package = resolve.worlds.iter().find_map(|(_, world)| world.package.filter(|_| world.name == "plugin"));
         let world = resolve.select_world(&[package.unwrap()], Some("plugin")).unwrap();
         let streaming = r#"(import "wasi:http/outgoing-handler@0.2.12" "handle" (func (param i32 i32 i32 i32)))"#;
@@ -202,23 +235,25 @@ mod tests {
     #[test]
     fn a_file_that_cannot_become_a_plugin_is_refused_with_the_reason() {
         let component = built("", HANDLER).unwrap();
+        let later = HANDLER.replace(NEWEST, "1.9.0");
         let module = |imports, body| wat::parse_str(format!("(module {imports} {body})")).unwrap();
         for (bytes, words) in [
             (component, "it is a component already"),
             (b"int main() {}".to_vec(), "this is text"),
             (b"\x7fELF\x02\x01\x01\0".to_vec(), "no WebAssembly"),
             (b"\0asm\x01\0\0\0\x01\xff".to_vec(), "it is damaged: "),
-            (module("", ""), "it exports nothing, but no \"outboxd:plugin/handler@1.0.0#handle\""),
+            (module("", ""), "it exports nothing, but no \"outboxd:plugin/handler@1.1.0#handle\""),
             (
                 module("", r#"(func (export "handle"))"#),
-                "it exports handle, but no \"outboxd:plugin/handler@1.0.0#handle\"",
+                "it exports handle, but no \"outboxd:plugin/handler@1.1.0#handle\"",
             ),
+            (module("", &later), "it exports outboxd:plugin/handler@1.9.0#handle, "),
             (module("", r#"(func (export "_start"))"#), "-mexec-model=reactor"),
             (module(r#"(import "env" "cJSON_Parse" (func))"#, HANDLER), "it imports \"cJSON_Parse\" from \"env\""),
-            (module(r#"(import "outboxd:plugin/queue@1.0.0" "push" (func))"#, HANDLER), "outboxd:plugin/queue@1.0.0"),
-            (module(r#"(import "outboxd:plugin/context@1.0.0" "deadline" (func))"#, HANDLER), "deadline"),
+            (module(r#"(import "outboxd:plugin/queue@1.1.0" "push" (func))"#, HANDLER), "outboxd:plugin/queue@1.1.0"),
+            (module(r#"(import "outboxd:plugin/context@1.1.0" "deadline" (func))"#, HANDLER), "deadline"),
             (module(r#"(import "wasi_snapshot_preview1" "fork" (func))"#, HANDLER), "fork"),
-            (module("", r#"(func (export "outboxd:plugin/handler@1.0.0#handle"))"#), "handler@1.0.0#handle"),
+            (module("", r#"(func (export "outboxd:plugin/handler@1.1.0#handle"))"#), "handler@1.1.0#handle"),
         ] {
             let error = component_of(bytes).unwrap_err();
             assert!(error.contains(words) && !error.contains('\n'), "{error}");
@@ -229,7 +264,7 @@ mod tests {
     fn the_bindings_of_the_templates_know_every_function_of_the_contract() {
         let text = |lang| templates::of(lang).into_iter().flatten().map(|(_, text)| *text).collect::<String>();
         let (go, c) = (text(Lang::Go), text(Lang::C));
-        let (resolve, _) = contract().unwrap();
+        let (resolve, _) = contract(NEWEST).unwrap();
         let (_, world) = resolve.worlds.iter().find(|(_, world)| world.name == "plugin").unwrap();
         let interfaces = world.imports.values().filter_map(|import| match import {
             WorldItem::Interface { id, .. } => Some(*id),
@@ -245,7 +280,7 @@ mod tests {
                 assert!(c.contains(&import), "C lacks {name} {function}");
             }
         }
-        assert!(count >= 11, "only {count} functions");
+        assert!(count >= 16, "only {count} functions");
     }
 
     #[test]

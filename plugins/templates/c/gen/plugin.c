@@ -3,35 +3,54 @@
 #include <stdlib.h>
 #include <string.h>
 
-// Imported Functions from `outboxd:plugin/context@1.0.0`
+// Imported Functions from `outboxd:plugin/context@1.1.0`
 
-__attribute__((__import_module__("outboxd:plugin/context@1.0.0"), __import_name__("max-attempts")))
+__attribute__((__import_module__("outboxd:plugin/context@1.1.0"), __import_name__("max-attempts")))
 extern void __wasm_import_outboxd_plugin_context_max_attempts(uint8_t *);
 
-__attribute__((__import_module__("outboxd:plugin/context@1.0.0"), __import_name__("deadline-ms")))
+__attribute__((__import_module__("outboxd:plugin/context@1.1.0"), __import_name__("deadline-ms")))
 extern int64_t __wasm_import_outboxd_plugin_context_deadline_ms(void);
 
-__attribute__((__import_module__("outboxd:plugin/context@1.0.0"), __import_name__("idempotency-key")))
+__attribute__((__import_module__("outboxd:plugin/context@1.1.0"), __import_name__("idempotency-key")))
 extern void __wasm_import_outboxd_plugin_context_idempotency_key(uint8_t *);
 
-__attribute__((__import_module__("outboxd:plugin/context@1.0.0"), __import_name__("traceparent")))
+__attribute__((__import_module__("outboxd:plugin/context@1.1.0"), __import_name__("traceparent")))
 extern void __wasm_import_outboxd_plugin_context_traceparent(uint8_t *);
 
-__attribute__((__import_module__("outboxd:plugin/context@1.0.0"), __import_name__("pause-key")))
+__attribute__((__import_module__("outboxd:plugin/context@1.1.0"), __import_name__("pause-key")))
 extern void __wasm_import_outboxd_plugin_context_pause_key(int64_t);
 
-// Imported Functions from `outboxd:plugin/secrets@1.0.0`
+__attribute__((__import_module__("outboxd:plugin/context@1.1.0"), __import_name__("save")))
+extern void __wasm_import_outboxd_plugin_context_save(uint8_t *, size_t);
 
-__attribute__((__import_module__("outboxd:plugin/secrets@1.0.0"), __import_name__("hmac-sha256")))
+__attribute__((__import_module__("outboxd:plugin/context@1.1.0"), __import_name__("saved")))
+extern void __wasm_import_outboxd_plugin_context_saved(uint8_t *);
+
+// Imported Functions from `outboxd:plugin/secrets@1.1.0`
+
+__attribute__((__import_module__("outboxd:plugin/secrets@1.1.0"), __import_name__("hmac-sha256")))
 extern void __wasm_import_outboxd_plugin_secrets_hmac_sha256(uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
 
-__attribute__((__import_module__("outboxd:plugin/secrets@1.0.0"), __import_name__("ed25519")))
+__attribute__((__import_module__("outboxd:plugin/secrets@1.1.0"), __import_name__("ed25519")))
 extern void __wasm_import_outboxd_plugin_secrets_ed25519(uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
 
-// Imported Functions from `outboxd:plugin/http@1.0.0`
+// Imported Functions from `outboxd:plugin/http@1.1.0`
 
-__attribute__((__import_module__("outboxd:plugin/http@1.0.0"), __import_name__("send")))
+__attribute__((__import_module__("outboxd:plugin/http@1.1.0"), __import_name__("send")))
 extern void __wasm_import_outboxd_plugin_http_send(uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, int32_t, int64_t, uint8_t *);
+
+// Imported Functions from `outboxd:plugin/brokers@1.1.0`
+
+__attribute__((__import_module__("outboxd:plugin/brokers@1.1.0"), __import_name__("send")))
+extern void __wasm_import_outboxd_plugin_brokers_send(uint8_t *, size_t, uint8_t *, size_t, int32_t, uint8_t *, size_t, int32_t, uint8_t *, size_t, uint8_t *, size_t, int32_t, uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("outboxd:plugin/brokers@1.1.0"), __import_name__("protocol-of")))
+extern void __wasm_import_outboxd_plugin_brokers_protocol_of(uint8_t *, size_t, uint8_t *);
+
+// Imported Functions from `outboxd:plugin/outbox@1.1.0`
+
+__attribute__((__import_module__("outboxd:plugin/outbox@1.1.0"), __import_name__("publish")))
+extern void __wasm_import_outboxd_plugin_outbox_publish(uint8_t *, size_t, int32_t, uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, int64_t);
 
 // Imported Functions from `wasi:config/store@0.2.0-rc.1`
 
@@ -46,9 +65,9 @@ extern void __wasm_import_wasi_config_store_get_all(uint8_t *);
 __attribute__((__import_module__("wasi:logging/logging@0.1.0-draft"), __import_name__("log")))
 extern void __wasm_import_wasi_logging_logging_log(int32_t, uint8_t *, size_t, uint8_t *, size_t);
 
-// Exported Functions from `outboxd:plugin/handler@1.0.0`
+// Exported Functions from `outboxd:plugin/handler@1.1.0`
 
-__attribute__((__weak__, __export_name__("cabi_post_outboxd:plugin/handler@1.0.0#handle")))
+__attribute__((__weak__, __export_name__("cabi_post_outboxd:plugin/handler@1.1.0#handle")))
 void __wasm_export_exports_outboxd_plugin_handler_handle_post_return(uint8_t * arg0) {
   switch ((int32_t) (int32_t) *((uint8_t*) (arg0 + 0))) {
     case 0: {
@@ -108,6 +127,12 @@ void plugin_list_u8_free(plugin_list_u8_t *ptr) {
     for (size_t i = 0; i < list_len; i++) {
     }
     free(list_ptr);
+  }
+}
+
+void plugin_option_list_u8_free(plugin_option_list_u8_t *ptr) {
+  if (ptr->is_some) {
+    plugin_list_u8_free(&ptr->val);
   }
 }
 
@@ -171,6 +196,54 @@ void outboxd_plugin_http_result_response_http_error_free(outboxd_plugin_http_res
   } else {
     outboxd_plugin_http_http_error_free(&ptr->val.err);
   }
+}
+
+void outboxd_plugin_brokers_outgoing_free(outboxd_plugin_brokers_outgoing_t *ptr) {
+  plugin_string_free(&ptr->destination);
+  plugin_option_string_free(&ptr->key);
+  plugin_option_string_free(&ptr->id);
+  plugin_list_tuple2_string_string_free(&ptr->headers);
+  plugin_option_list_u8_free(&ptr->body);
+}
+
+void outboxd_plugin_brokers_send_error_free(outboxd_plugin_brokers_send_error_t *ptr) {
+  switch ((int32_t) ptr->tag) {
+    case 0: {
+      plugin_string_free(&ptr->val.denied);
+      break;
+    }
+    case 1: {
+      plugin_string_free(&ptr->val.refused);
+      break;
+    }
+    case 2: {
+      plugin_string_free(&ptr->val.unavailable);
+      break;
+    }
+    case 3: {
+      plugin_string_free(&ptr->val.unknown);
+      break;
+    }
+  }
+}
+
+void outboxd_plugin_brokers_result_void_send_error_free(outboxd_plugin_brokers_result_void_send_error_t *ptr) {
+  if (!ptr->is_err) {
+  } else {
+    outboxd_plugin_brokers_send_error_free(&ptr->val.err);
+  }
+}
+
+void outboxd_plugin_brokers_option_protocol_free(outboxd_plugin_brokers_option_protocol_t *ptr) {
+  if (ptr->is_some) {
+  }
+}
+
+void outboxd_plugin_outbox_new_message_free(outboxd_plugin_outbox_new_message_t *ptr) {
+  plugin_string_free(&ptr->topic);
+  plugin_option_string_free(&ptr->key);
+  plugin_list_u8_free(&ptr->payload);
+  plugin_list_tuple2_string_string_free(&ptr->headers);
 }
 
 void wasi_config_store_error_free(wasi_config_store_error_t *ptr) {
@@ -327,6 +400,31 @@ void outboxd_plugin_context_pause_key(uint64_t for_ms) {
   __wasm_import_outboxd_plugin_context_pause_key((int64_t) (for_ms));
 }
 
+void outboxd_plugin_context_save(plugin_list_u8_t *checkpoint) {
+  __wasm_import_outboxd_plugin_context_save((uint8_t *) (*checkpoint).ptr, (*checkpoint).len);
+}
+
+bool outboxd_plugin_context_saved(plugin_list_u8_t *ret) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(3*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_outboxd_plugin_context_saved(ptr);
+  plugin_option_list_u8_t option;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      option.is_some = false;
+      break;
+    }
+    case 1: {
+      option.is_some = true;
+      option.val = (plugin_list_u8_t) { (uint8_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+  }
+  *ret = option.val;
+  return option.is_some;
+}
+
 bool outboxd_plugin_secrets_hmac_sha256(plugin_string_t *secret, plugin_list_u8_t *data, plugin_list_u8_t *ret, outboxd_plugin_secrets_sign_error_t *err) {
   __attribute__((__aligned__(sizeof(void*))))
   uint8_t ret_area[(3*sizeof(void*))];
@@ -450,6 +548,129 @@ bool outboxd_plugin_http_send(outboxd_plugin_http_request_t *request, outboxd_pl
   }
 }
 
+bool outboxd_plugin_brokers_send(plugin_string_t *broker, outboxd_plugin_brokers_outgoing_t *message, outboxd_plugin_brokers_send_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(4*sizeof(void*))];
+  int32_t option;
+  uint8_t * option1;
+  size_t option2;
+  if (((*message).key).is_some) {
+    const plugin_string_t *payload0 = &((*message).key).val;
+    option = 1;
+    option1 = (uint8_t *) (*payload0).ptr;
+    option2 = (*payload0).len;
+  } else {
+    option = 0;
+    option1 = 0;
+    option2 = 0;
+  }
+  int32_t option5;
+  uint8_t * option6;
+  size_t option7;
+  if (((*message).id).is_some) {
+    const plugin_string_t *payload4 = &((*message).id).val;
+    option5 = 1;
+    option6 = (uint8_t *) (*payload4).ptr;
+    option7 = (*payload4).len;
+  } else {
+    option5 = 0;
+    option6 = 0;
+    option7 = 0;
+  }
+  int32_t option10;
+  uint8_t * option11;
+  size_t option12;
+  if (((*message).body).is_some) {
+    const plugin_list_u8_t *payload9 = &((*message).body).val;
+    option10 = 1;
+    option11 = (uint8_t *) (*payload9).ptr;
+    option12 = (*payload9).len;
+  } else {
+    option10 = 0;
+    option11 = 0;
+    option12 = 0;
+  }
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_outboxd_plugin_brokers_send((uint8_t *) (*broker).ptr, (*broker).len, (uint8_t *) ((*message).destination).ptr, ((*message).destination).len, option, option1, option2, option5, option6, option7, (uint8_t *) ((*message).headers).ptr, ((*message).headers).len, option10, option11, option12, ptr);
+  outboxd_plugin_brokers_result_void_send_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      outboxd_plugin_brokers_send_error_t variant;
+      variant.tag = (int32_t) *((uint8_t*) (ptr + sizeof(void*)));
+      switch ((int32_t) variant.tag) {
+        case 0: {
+          variant.val.denied = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+        case 1: {
+          variant.val.refused = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+        case 2: {
+          variant.val.unavailable = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+        case 3: {
+          variant.val.unknown = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (2*sizeof(void*))))), (*((size_t*) (ptr + (3*sizeof(void*))))) };
+          break;
+        }
+      }
+
+      result.val.err = variant;
+      break;
+    }
+  }
+  if (!result.is_err) {
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool outboxd_plugin_brokers_protocol_of(plugin_string_t *broker, outboxd_plugin_brokers_protocol_t *ret) {
+  __attribute__((__aligned__(1)))
+  uint8_t ret_area[2];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_outboxd_plugin_brokers_protocol_of((uint8_t *) (*broker).ptr, (*broker).len, ptr);
+  outboxd_plugin_brokers_option_protocol_t option;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      option.is_some = false;
+      break;
+    }
+    case 1: {
+      option.is_some = true;
+      option.val = (int32_t) *((uint8_t*) (ptr + 1));
+      break;
+    }
+  }
+  *ret = option.val;
+  return option.is_some;
+}
+
+void outboxd_plugin_outbox_publish(outboxd_plugin_outbox_new_message_t *message) {
+  int32_t option;
+  uint8_t * option1;
+  size_t option2;
+  if (((*message).key).is_some) {
+    const plugin_string_t *payload0 = &((*message).key).val;
+    option = 1;
+    option1 = (uint8_t *) (*payload0).ptr;
+    option2 = (*payload0).len;
+  } else {
+    option = 0;
+    option1 = 0;
+    option2 = 0;
+  }
+  __wasm_import_outboxd_plugin_outbox_publish((uint8_t *) ((*message).topic).ptr, ((*message).topic).len, option, option1, option2, (uint8_t *) ((*message).payload).ptr, ((*message).payload).len, (uint8_t *) ((*message).headers).ptr, ((*message).headers).len, (int64_t) ((*message).delay_ms));
+}
+
 bool wasi_config_store_get(plugin_string_t *key, plugin_option_string_t *ret, wasi_config_store_error_t *err) {
   __attribute__((__aligned__(sizeof(void*))))
   uint8_t ret_area[(4*sizeof(void*))];
@@ -547,7 +768,7 @@ void wasi_logging_logging_log(wasi_logging_logging_level_t level, plugin_string_
   __wasm_import_wasi_logging_logging_log((int32_t) level, (uint8_t *) (*context).ptr, (*context).len, (uint8_t *) (*message).ptr, (*message).len);
 }
 
-__attribute__((__export_name__("outboxd:plugin/handler@1.0.0#handle")))
+__attribute__((__export_name__("outboxd:plugin/handler@1.1.0#handle")))
 uint8_t * __wasm_export_exports_outboxd_plugin_handler_handle(uint8_t * arg, size_t arg0, uint8_t * arg1, size_t arg2, int32_t arg3, uint8_t * arg4, size_t arg5, uint8_t * arg6, size_t arg7, uint8_t * arg8, size_t arg9, int32_t arg10, int64_t arg11) {
   plugin_option_string_t option;
   switch (arg3) {

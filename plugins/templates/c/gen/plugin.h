@@ -24,6 +24,16 @@ typedef struct {
   plugin_string_t val;
 } plugin_option_string_t;
 
+typedef struct {
+  uint8_t *ptr;
+  size_t len;
+} plugin_list_u8_t;
+
+typedef struct {
+  bool is_some;
+  plugin_list_u8_t val;
+} plugin_option_list_u8_t;
+
 // Why nothing was signed.
 typedef uint8_t outboxd_plugin_secrets_sign_error_t;
 
@@ -31,11 +41,6 @@ typedef uint8_t outboxd_plugin_secrets_sign_error_t;
 #define OUTBOXD_PLUGIN_SECRETS_SIGN_ERROR_UNAVAILABLE 0
 // The secret is no key of this kind.
 #define OUTBOXD_PLUGIN_SECRETS_SIGN_ERROR_WRONG_KIND 1
-
-typedef struct {
-  uint8_t *ptr;
-  size_t len;
-} plugin_list_u8_t;
 
 typedef struct {
   bool is_err;
@@ -64,17 +69,20 @@ typedef struct {
 typedef struct outboxd_plugin_http_request_t {
   // `GET`, `POST`, …
   plugin_string_t   method;
-  // Absolute, `https://…`, or `http://…` where that is granted.
+  // Absolute, `https://…`, or `http://…` where that is granted. `{{secret:NAME}}` may be the whole of it or its
+  // beginning, or stand in its path or query.
   plugin_string_t   url;
   // `host`, `content-length` and hop-by-hop headers are the host's: they are dropped. `{{secret:NAME}}` in a
-  // value is filled in by the host, where the grant ties NAME to this destination.
+  // value is filled in by the host, where the grant ties NAME to this destination. Without a `user-agent` the
+  // host sends its own.
   plugin_list_tuple2_string_string_t   headers;
   plugin_list_u8_t   body;
   // For the whole exchange, in milliseconds. The call's own deadline stands above it.
   plugin_option_u64_t   timeout_ms;
 } outboxd_plugin_http_request_t;
 
-// What came back, whatever its status. Redirects are not followed.
+// What came back, whatever its status. Redirects are not followed. The body of an answer that was too large or broke
+// off is cut, and the header `outboxd-cut` says why; but for the success of a `GET`, which is then an error.
 typedef struct outboxd_plugin_http_response_t {
   uint16_t   status;
   // Names in lower case.
@@ -113,6 +121,71 @@ typedef struct {
     outboxd_plugin_http_http_error_t err;
   } val;
 } outboxd_plugin_http_result_response_http_error_t;
+
+// A message for a broker.
+typedef struct outboxd_plugin_brokers_outgoing_t {
+  // Kafka's topic, NATS's subject, Redis's stream. For RabbitMQ `exchange/routing-key`, or a queue's name without a slash.
+  plugin_string_t   destination;
+  // Kafka chooses the partition by the key. The other brokers carry it beside the headers.
+  plugin_option_string_t   key;
+  // The id by which a repetition is recognised. Without one, the sends of a step carry its idempotency key KEY, then `KEY-2`,
+  // `KEY-3`. A handler that may send other things in another attempt gives ids of its own.
+  plugin_option_string_t   id;
+  plugin_list_tuple2_string_string_t   headers;
+  // None is Kafka's tombstone, and an empty body elsewhere.
+  plugin_option_list_u8_t   body;
+} outboxd_plugin_brokers_outgoing_t;
+
+// The reason why a broker did not confirm a message.
+typedef struct outboxd_plugin_brokers_send_error_t {
+  uint8_t tag;
+  union {
+    plugin_string_t     denied;
+    plugin_string_t     refused;
+    plugin_string_t     unavailable;
+    plugin_string_t     unknown;
+  } val;
+} outboxd_plugin_brokers_send_error_t;
+
+// A grant, a right or the destination is missing. An operator can mend that: try again.
+#define OUTBOXD_PLUGIN_BROKERS_SEND_ERROR_DENIED 0
+// The message itself is wrong, for example too large: no further try helps.
+#define OUTBOXD_PLUGIN_BROKERS_SEND_ERROR_REFUSED 1
+// The message is surely not stored: try again.
+#define OUTBOXD_PLUGIN_BROKERS_SEND_ERROR_UNAVAILABLE 2
+// The message is perhaps stored: try again, with the same id.
+#define OUTBOXD_PLUGIN_BROKERS_SEND_ERROR_UNKNOWN 3
+
+// The protocol of a broker.
+typedef uint8_t outboxd_plugin_brokers_protocol_t;
+
+#define OUTBOXD_PLUGIN_BROKERS_PROTOCOL_KAFKA 0
+#define OUTBOXD_PLUGIN_BROKERS_PROTOCOL_AMQP 1
+#define OUTBOXD_PLUGIN_BROKERS_PROTOCOL_NATS 2
+#define OUTBOXD_PLUGIN_BROKERS_PROTOCOL_REDIS 3
+
+typedef struct {
+  bool is_err;
+  union {
+    outboxd_plugin_brokers_send_error_t err;
+  } val;
+} outboxd_plugin_brokers_result_void_send_error_t;
+
+typedef struct {
+  bool is_some;
+  outboxd_plugin_brokers_protocol_t val;
+} outboxd_plugin_brokers_option_protocol_t;
+
+// A message to publish.
+typedef struct outboxd_plugin_outbox_new_message_t {
+  plugin_string_t   topic;
+  plugin_option_string_t   key;
+  // JSON, kept byte for byte.
+  plugin_list_u8_t   payload;
+  plugin_list_tuple2_string_string_t   headers;
+  // The wait before its first attempt, in milliseconds.
+  uint64_t   delay_ms;
+} outboxd_plugin_outbox_new_message_t;
 
 // An error type that encapsulates the different errors that can occur fetching configuration values.
 typedef struct wasi_config_store_error_t {
@@ -193,7 +266,8 @@ typedef struct outboxd_plugin_messages_retry_t {
   // For people: stored beside the message, at most 8 KiB of it.
   plugin_string_t   reason;
   // A wish for the wait before the next try, in milliseconds; the host clamps it to the topic's policy.
-  // Without a wish: capped exponential backoff with jitter.
+  // Without a wish, or with zero: capped exponential backoff with jitter. Where a target answered with
+  // `Retry-After` the wait is never shorter than that, nor than the backoff.
   plugin_option_u64_t   after_ms;
 } outboxd_plugin_messages_retry_t;
 
@@ -222,29 +296,50 @@ typedef struct {
   } val;
 } exports_outboxd_plugin_handler_result_void_failure_t;
 
-// Imported Functions from `outboxd:plugin/context@1.0.0`
+// Imported Functions from `outboxd:plugin/context@1.1.0`
 // The attempt that is the last, or none where the policy has no end.
 extern bool outboxd_plugin_context_max_attempts(uint32_t *ret);
 // Milliseconds until the host ends this call.
 extern uint64_t outboxd_plugin_context_deadline_ms(void);
-// The same for every attempt of this message: today the message's id.
+// The same for every attempt of this step. It is the message's id, and `ID-s1`, `ID-s2` after the first and the second
+// checkpoint: a step that is taken up in a later attempt must not use the key of the step before it.
 extern void outboxd_plugin_context_idempotency_key(plugin_string_t *ret);
 // The W3C trace context to pass on, where there is one.
 extern bool outboxd_plugin_context_traceparent(plugin_string_t *ret);
 // The target asks for rest: hold the messages of this message's key, this one too, for so many milliseconds; zero asks
 // for nothing. A wish: the host bounds it, and takes no notice where keys are no unit of delivery (outboxd: docs/keys.md).
 extern void outboxd_plugin_context_pause_key(uint64_t for_ms);
+// Keeps a checkpoint of at most 64 KiB beside the message, in place of the one before. The checkpoint is durable when the
+// function returns. If it cannot be written, the function does not return: the host ends the attempt and says why. A call
+// saves at most 64 times, and never after `outbox.publish`: a later attempt would skip the step whose messages were dropped.
+extern void outboxd_plugin_context_save(plugin_list_u8_t *checkpoint);
+// The last checkpoint of this message, from this attempt or an earlier one, also after a redrive. A handler reads it before its
+// first request: the idempotency key is that of the step after the checkpoint from then on.
+extern bool outboxd_plugin_context_saved(plugin_list_u8_t *ret);
 
-// Imported Functions from `outboxd:plugin/secrets@1.0.0`
+// Imported Functions from `outboxd:plugin/secrets@1.1.0`
 // The 32 bytes of HMAC-SHA-256 over `data`. A secret written `whsec_…` is decoded from base64 first;
-// one written `whsk_…` is of the wrong kind.
+// one written `whsk_…` is of the wrong kind. Asked for as `whsec_NAME`, the secret NAME is always decoded, as
+// the libraries of Standard Webhooks do, and of the wrong kind where it is no base64.
 extern bool outboxd_plugin_secrets_hmac_sha256(plugin_string_t *secret, plugin_list_u8_t *data, plugin_list_u8_t *ret, outboxd_plugin_secrets_sign_error_t *err);
 // The 64 bytes of an Ed25519 signature over `data`. The secret is 32 bytes in base64, or `whsk_…`.
 extern bool outboxd_plugin_secrets_ed25519(plugin_string_t *secret, plugin_list_u8_t *data, plugin_list_u8_t *ret, outboxd_plugin_secrets_sign_error_t *err);
 
-// Imported Functions from `outboxd:plugin/http@1.0.0`
+// Imported Functions from `outboxd:plugin/http@1.1.0`
 // Sends one request and waits for the whole answer.
 extern bool outboxd_plugin_http_send(outboxd_plugin_http_request_t *request, outboxd_plugin_http_response_t *ret, outboxd_plugin_http_http_error_t *err);
+
+// Imported Functions from `outboxd:plugin/brokers@1.1.0`
+// Sends one message, and returns when the broker has confirmed it.
+extern bool outboxd_plugin_brokers_send(plugin_string_t *broker, outboxd_plugin_brokers_outgoing_t *message, outboxd_plugin_brokers_send_error_t *err);
+// The protocol of a broker, or none if it is not granted. CloudEvents name their headers by it.
+extern bool outboxd_plugin_brokers_protocol_of(plugin_string_t *broker, outboxd_plugin_brokers_protocol_t *ret);
+
+// Imported Functions from `outboxd:plugin/outbox@1.1.0`
+// Publishes a message in the transaction that marks this one delivered. A retry or a cancel publishes nothing. The message is
+// checked at once. If it is wrong, above a limit or not granted, the function does not return: the host ends the attempt and
+// says why, so that no handler can overlook the loss.
+extern void outboxd_plugin_outbox_publish(outboxd_plugin_outbox_new_message_t *message);
 
 // Imported Functions from `wasi:config/store@0.2.0-rc.1`
 // Gets a configuration value of type `string` associated with the `key`.
@@ -266,7 +361,7 @@ extern bool wasi_config_store_get_all(plugin_list_tuple2_string_string_t *ret, w
 // text.
 extern void wasi_logging_logging_log(wasi_logging_logging_level_t level, plugin_string_t *context, plugin_string_t *message);
 
-// Exported Functions from `outboxd:plugin/handler@1.0.0`
+// Exported Functions from `outboxd:plugin/handler@1.1.0`
 bool exports_outboxd_plugin_handler_handle(exports_outboxd_plugin_handler_message_t *m, exports_outboxd_plugin_handler_failure_t *err);
 
 // Helper Functions
@@ -276,6 +371,8 @@ void plugin_option_u32_free(plugin_option_u32_t *ptr);
 void plugin_option_string_free(plugin_option_string_t *ptr);
 
 void plugin_list_u8_free(plugin_list_u8_t *ptr);
+
+void plugin_option_list_u8_free(plugin_option_list_u8_t *ptr);
 
 void outboxd_plugin_secrets_result_list_u8_sign_error_free(outboxd_plugin_secrets_result_list_u8_sign_error_t *ptr);
 
@@ -292,6 +389,16 @@ void outboxd_plugin_http_response_free(outboxd_plugin_http_response_t *ptr);
 void outboxd_plugin_http_http_error_free(outboxd_plugin_http_http_error_t *ptr);
 
 void outboxd_plugin_http_result_response_http_error_free(outboxd_plugin_http_result_response_http_error_t *ptr);
+
+void outboxd_plugin_brokers_outgoing_free(outboxd_plugin_brokers_outgoing_t *ptr);
+
+void outboxd_plugin_brokers_send_error_free(outboxd_plugin_brokers_send_error_t *ptr);
+
+void outboxd_plugin_brokers_result_void_send_error_free(outboxd_plugin_brokers_result_void_send_error_t *ptr);
+
+void outboxd_plugin_brokers_option_protocol_free(outboxd_plugin_brokers_option_protocol_t *ptr);
+
+void outboxd_plugin_outbox_new_message_free(outboxd_plugin_outbox_new_message_t *ptr);
 
 void wasi_config_store_error_free(wasi_config_store_error_t *ptr);
 

@@ -5,16 +5,39 @@ import (
 	"os"
 	"runtime"
 	"strings"
+
+	context "outboxd/gen/outboxd_plugin_context"
 )
 
 // inHand holds the state of the message in hand. A plugin has one at a time.
 var inHand struct {
-	// requests that it has sent so far: each has an idempotency key of its own.
+	// step is the idempotency key of the part of the call since the last checkpoint.
+	step string
+	// requests that the step has sent so far: each has an idempotency key of its own.
 	requests int
 	// settled: its handler has returned. A request after that would be lost to it.
 	settled bool
 	// received counts the bytes of payloads and answers since memory was last collected, over several messages.
 	received int
+}
+
+// nextKey is KEY, KEY-2, KEY-3. Each step counts anew, so that it sends the same keys in an attempt that skips the steps before it.
+func nextKey() string {
+	if key := context.IdempotencyKey(); key != inHand.step {
+		inHand.step, inHand.requests = key, 0
+	}
+	inHand.requests++
+	if inHand.requests == 1 {
+		return inHand.step
+	}
+	return fmt.Sprintf("%s-%d", inHand.step, inHand.requests)
+}
+
+// requireInHand ends the attempt if the handler has returned: nobody would look at the result of the deed.
+func requireInHand(deed string) {
+	if inHand.settled {
+		mistake("a goroutine " + deed + " after the handler had returned: wait for it, as with sync.WaitGroup")
+	}
 }
 
 // receivedMax is when memory is collected. Go would not do it in time: what the host writes comes while no collection may go on.

@@ -2,7 +2,6 @@ package outboxd
 
 import (
 	"encoding/json"
-	"strconv"
 	"strings"
 	"time"
 
@@ -45,31 +44,18 @@ func Send(method, url string, body []byte, headers ...Header) (Answer, error) {
 // the message again.
 //
 // The first request of a message carries the message's id as idempotency-key, the next ones ID-2, ID-3. They are the same at every
-// attempt. A key among headers replaces it.
+// attempt. After a checkpoint they begin anew, from ID-s1. A key among headers replaces it.
 func Request(method, url string, headers []Header, body []byte) (Answer, error) {
 	return RequestWithin(0, method, url, headers, body)
 }
 
 // RequestWithin is Request with a time for the whole exchange, unless that is zero. The call's own deadline stands above it.
 func RequestWithin(timeout time.Duration, method, url string, headers []Header, body []byte) (Answer, error) {
-	if inHand.settled {
-		mistake("a goroutine sent a request after the handler had returned: wait for it, as with sync.WaitGroup")
-	}
-	inHand.requests++
-	key := context.IdempotencyKey()
-	if inHand.requests > 1 {
-		key += "-" + strconv.Itoa(inHand.requests)
-	}
-	headers = withDefault(headers, "idempotency-key", key)
-	if parent := context.Traceparent(); parent.IsSome() {
-		headers = withDefault(headers, "traceparent", parent.Some())
-	}
-	request := http.Request{Method: method, Url: url, Body: body, TimeoutMs: wit.None[uint64]()}
+	requireInHand("sent a request")
+	headers = traced(withDefault(headers, "idempotency-key", nextKey()))
+	request := http.Request{Method: method, Url: url, Headers: pairs(headers), Body: body, TimeoutMs: wit.None[uint64]()}
 	if timeout > 0 {
 		request.TimeoutMs = wit.Some(uint64(max(timeout.Milliseconds(), 1)))
-	}
-	for _, header := range headers {
-		request.Headers = append(request.Headers, wit.Tuple2[string, string]{F0: header.Name, F1: header.Value})
 	}
 	result := http.Send(request)
 	if result.IsErr() {
@@ -82,6 +68,22 @@ func RequestWithin(timeout time.Duration, method, url string, headers []Header, 
 		answer.Headers = append(answer.Headers, Header{header.F0, header.F1})
 	}
 	return answer, nil
+}
+
+// pairs are headers as the contract takes them.
+func pairs(headers []Header) (all []wit.Tuple2[string, string]) {
+	for _, header := range headers {
+		all = append(all, wit.Tuple2[string, string]{F0: header.Name, F1: header.Value})
+	}
+	return all
+}
+
+// traced adds the trace context, if there is one.
+func traced(headers []Header) []Header {
+	if parent := context.Traceparent(); parent.IsSome() {
+		return withDefault(headers, "traceparent", parent.Some())
+	}
+	return headers
 }
 
 // withDefault adds a header unless there is one of its name. It leaves the caller's slice alone.

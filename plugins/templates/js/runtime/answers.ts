@@ -36,6 +36,12 @@ export function noAnswer(error: unknown): Failure {
   return retry(`no answer: ${tag ?? error}${val === undefined ? '' : `: ${val}`}`);
 }
 
+/** The failure for a message that a broker did not confirm, from the error of the contract's `brokers.send`. */
+export function notSent(error: unknown): Failure {
+  const { tag, val } = fieldsOf(fieldsOf(error)['payload'] ?? error);
+  return (tag === 'refused' ? cancel : retry)(tag === undefined ? error : `${tag}: ${val}`);
+}
+
 /** The failure that a value is, or that stands behind an error, as behind one of `fetch`. Such an error keeps its own words. */
 export function failureOf(value: unknown): ContractFailure | undefined {
   const { tag, val, cause, payload } = fieldsOf(value);
@@ -44,6 +50,7 @@ export function failureOf(value: unknown): ContractFailure | undefined {
   if (tag === 'cancel') return contract(cancel(val));
   if (tag === 'retry') return contract(retry(reason, afterMs as number | undefined));
   if (!(value instanceof Error)) return undefined;
+  if (fieldsOf(payload)['tag'] === 'refused') return contract(notSent(value));
   if (fieldsOf(payload)['tag'] !== undefined) return contract(noAnswer(value));
   const behind = failureOf(cause);
   if (behind?.tag === 'retry') return contract(retry(value, behind.val.afterMs));

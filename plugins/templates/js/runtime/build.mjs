@@ -24,6 +24,8 @@ function build() {
   run('esbuild', [
     join(runtime, 'main.ts'),
     `--alias:project=${project}`,
+    // A handler that was written for contract 1.0 names its modules so.
+    ...['context', 'http', 'secrets'].map((name) => `--alias:outboxd:plugin/${name}@1.0.0=outboxd:plugin/${name}@1.1.0`),
     `--outfile=${bundle}`,
     '--bundle',
     '--format=esm',

@@ -1,26 +1,36 @@
 // Requests through the contract's `http`, each with an idempotency key of its own.
-import { idempotencyKey, traceparent } from 'outboxd:plugin/context@1.0.0';
-import type { Response } from 'outboxd:plugin/http@1.0.0';
-import { send } from 'outboxd:plugin/http@1.0.0';
+import { idempotencyKey, traceparent } from 'outboxd:plugin/context@1.1.0';
+import type { Response } from 'outboxd:plugin/http@1.1.0';
+import { send } from 'outboxd:plugin/http@1.1.0';
 
-let requests = 0;
+/** The part of a call between two checkpoints. */
+let step = { key: '', requests: 0 };
 
 /** Counts anew: a message that comes again sends the same keys, also in an instance that is used again. */
 export function beginCall(): void {
-  requests = 0;
+  step.requests = 0;
 }
 
-/** Sends one request. The keys are ID, ID-2, ID-3; a header that the handler sets itself, in any case, replaces ours. */
+/** Sends one request. A header that the handler sets itself, in any case, replaces ours. */
 export function exchange(method: string, url: string, headers: [string, string][], body: Uint8Array): Response {
-  requests += 1;
+  return send({ method, url, headers: traced(withDefault(headers, 'idempotency-key', nextKey())), body });
+}
+
+/** KEY, KEY-2, KEY-3. Each step counts anew, so that it sends the same keys in an attempt that skips the steps before it. */
+function nextKey(): string {
   const key = idempotencyKey();
-  const ours: [string, string | undefined][] = [
-    ['idempotency-key', requests === 1 ? key : `${key}-${requests}`],
-    ['traceparent', traceparent() ?? undefined],
-  ];
-  const own = new Set(headers.map(([name]) => name.toLowerCase()));
-  const added = ours.filter((header): header is [string, string] => header[1] !== undefined && !own.has(header[0]));
-  return send({ method, url, headers: [...headers, ...added], body });
+  if (key !== step.key) step = { key, requests: 0 };
+  step.requests += 1;
+  return step.requests === 1 ? key : `${key}-${step.requests}`;
+}
+
+/** Adds the trace context, if there is one. */
+export function traced(headers: [string, string][]): [string, string][] {
+  return withDefault(headers, 'traceparent', traceparent());
+}
+
+function withDefault(headers: [string, string][], name: string, value: string | undefined): [string, string][] {
+  return !value || headers.some(([known]) => known.toLowerCase() === name) ? headers : [...headers, [name, value]];
 }
 
 /**

@@ -1,4 +1,4 @@
-"""Short functions for requests, secrets, settings and the log. Change them as you like."""
+"""Short functions for requests, messages, checkpoints, secrets, settings and the log. Change them as you like."""
 
 import json
 from collections.abc import Mapping
@@ -11,9 +11,26 @@ from wit_world.imports.messages import Message
 
 from .answers import cancel, no_answer, retry
 from .host_log import log
+from .messages import publish, save, saved, send_to_broker
 from .sender import retry_after_ms, send
 
-__all__ = ["Answer", "Message", "cancel", "get", "json_of", "log", "post", "request", "retry", "secret", "setting"]
+__all__ = [
+    "Answer",
+    "Message",
+    "cancel",
+    "get",
+    "json_of",
+    "log",
+    "post",
+    "publish",
+    "request",
+    "retry",
+    "save",
+    "saved",
+    "secret",
+    "send_to_broker",
+    "setting",
+]
 
 Headers = Mapping[str, str]
 

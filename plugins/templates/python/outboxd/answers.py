@@ -3,7 +3,7 @@
 from typing import Any
 
 from componentize_py_types import Err
-from wit_world.imports import http
+from wit_world.imports import brokers, http
 from wit_world.imports.messages import Failure_Cancel, Failure_Retry, Retry
 
 from .traps import raised_text
@@ -46,6 +46,12 @@ def no_answer(error: Err[Any]) -> Failure:
     return retry(f"no answer: {kind}" + (f": {detail}" if detail else ""))
 
 
+def not_sent(error: brokers.SendError) -> Failure:
+    """The failure for a message that a broker did not confirm."""
+    reason = f"{type(error).__name__.removeprefix('SendError_').lower()}: {error.value}"
+    return cancel(reason) if isinstance(error, brokers.SendError_Refused) else retry(reason)
+
+
 def failure_of(value: object) -> Failure | None:
     """The failure that a value is, or that stands behind an error, as one of `urllib`. Such an error keeps its own words."""
     if isinstance(value, BaseExceptionGroup):
@@ -71,6 +77,8 @@ def of_the_contract(error: Err[Any]) -> Failure | None:
             return cancel(reason)
         case Failure_Retry(Retry(reason, after_ms)):
             return retry(reason, after_ms)
+    if isinstance(error.value, brokers.SendError):
+        return not_sent(error.value)
     return no_answer(error) if isinstance(error.value, http.HttpError) else None
 
 

@@ -5,6 +5,8 @@ from email.utils import parsedate_to_datetime
 
 from wit_world.imports import context, http
 
+# The key of the step, which is the part of a call between two checkpoints, and its requests so far.
+step = ""
 requests = 0
 
 
@@ -15,14 +17,26 @@ def begin_call() -> None:
 
 
 def send(method: str, url: str, headers: list[tuple[str, str]], body: bytes) -> http.Response:
-    """Sends one request. The keys are ID, ID-2, ID-3; a header that the handler sets itself, in any case, replaces ours."""
-    global requests
-    requests += 1
+    """Sends one request. A header that the handler sets itself, in any case, replaces ours."""
+    return http.send(http.Request(method, url, traced(with_default(headers, "idempotency-key", next_key())), body, None))
+
+
+def next_key() -> str:
+    """KEY, KEY-2, KEY-3. Each step counts anew, so that it sends the same keys in an attempt that skips the steps before it."""
+    global step, requests
     key = context.idempotency_key()
-    ours = {"idempotency-key": key if requests == 1 else f"{key}-{requests}", "traceparent": context.traceparent()}
-    own = {name.lower() for name, _ in headers}
-    added = [(name, value) for name, value in ours.items() if value and name not in own]
-    return http.send(http.Request(method, url, headers + added, body, None))
+    requests = requests + 1 if key == step else 1
+    step = key
+    return key if requests == 1 else f"{key}-{requests}"
+
+
+def traced(headers: list[tuple[str, str]]) -> list[tuple[str, str]]:
+    """Adds the trace context, if there is one."""
+    return with_default(headers, "traceparent", context.traceparent())
+
+
+def with_default(headers: list[tuple[str, str]], name: str, value: str | None) -> list[tuple[str, str]]:
+    return headers if not value or any(known.lower() == name for known, _ in headers) else [*headers, (name, value)]
 
 
 def retry_after_ms(headers: dict[str, str]) -> int | None:

@@ -1,4 +1,4 @@
-// What the exported function calls. By plugins/templates/generate.
+// The function that the export calls. By plugins/templates/generate.
 package export_outboxd_plugin_handler
 
 import (

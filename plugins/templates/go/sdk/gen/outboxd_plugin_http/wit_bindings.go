@@ -10,7 +10,7 @@
 //     wasi:sockets@0.2.12
 //     wasi:cli@0.2.12
 //     wasi:http@0.2.12
-//     outboxd:plugin@1.0.0
+//     outboxd:plugin@1.1.0
 
 package outboxd_plugin_http
 
@@ -25,17 +25,20 @@ import (
 type Request struct {
 	// `GET`, `POST`, …
 	Method string
-	// Absolute, `https://…`, or `http://…` where that is granted.
+	// Absolute, `https://…`, or `http://…` where that is granted. `{{secret:NAME}}` may be the whole of it or its
+	// beginning, or stand in its path or query.
 	Url string
 	// `host`, `content-length` and hop-by-hop headers are the host's: they are dropped. `{{secret:NAME}}` in a
-	// value is filled in by the host, where the grant ties NAME to this destination.
+	// value is filled in by the host, where the grant ties NAME to this destination. Without a `user-agent` the
+	// host sends its own.
 	Headers []witTypes.Tuple2[string, string]
 	Body    []uint8
 	// For the whole exchange, in milliseconds. The call's own deadline stands above it.
 	TimeoutMs witTypes.Option[uint64]
 }
 
-// What came back, whatever its status. Redirects are not followed.
+// What came back, whatever its status. Redirects are not followed. The body of an answer that was too large or broke
+// off is cut, and the header `outboxd-cut` says why; but for the success of a `GET`, which is then an error.
 type Response struct {
 	Status uint16
 	// Names in lower case.
@@ -106,7 +109,7 @@ func MakeHttpErrorProtocol(value string) HttpError {
 	return HttpError{HttpError_Protocol, value}
 }
 
-//go:wasmimport outboxd:plugin/http@1.0.0 send
+//go:wasmimport outboxd:plugin/http@1.1.0 send
 func wasm_import_send(arg0 uintptr, arg1 uint32, arg2 uintptr, arg3 uint32, arg4 uintptr, arg5 uint32, arg6 uintptr, arg7 uint32, arg8 int32, arg9 int64, arg10 uintptr)
 
 func Send(request Request) witTypes.Result[Response, HttpError] {

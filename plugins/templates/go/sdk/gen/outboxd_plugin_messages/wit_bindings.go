@@ -10,7 +10,7 @@
 //     wasi:sockets@0.2.12
 //     wasi:cli@0.2.12
 //     wasi:http@0.2.12
-//     outboxd:plugin@1.0.0
+//     outboxd:plugin@1.1.0
 
 package outboxd_plugin_messages
 
@@ -41,7 +41,8 @@ type Retry struct {
 	// For people: stored beside the message, at most 8 KiB of it.
 	Reason string
 	// A wish for the wait before the next try, in milliseconds; the host clamps it to the topic's policy.
-	// Without a wish: capped exponential backoff with jitter.
+	// Without a wish, or with zero: capped exponential backoff with jitter. Where a target answered with
+	// `Retry-After` the wait is never shorter than that, nor than the backoff.
 	AfterMs witTypes.Option[uint64]
 }
 

@@ -26,7 +26,8 @@ def deadline_ms() -> int:
     raise NotImplementedError
 def idempotency_key() -> str:
     """
-    The same for every attempt of this message: today the message's id.
+    The same for every attempt of this step. It is the message's id, and `ID-s1`, `ID-s2` after the first and the second
+    checkpoint: a step that is taken up in a later attempt must not use the key of the step before it.
     """
     raise NotImplementedError
 def traceparent() -> Optional[str]:
@@ -38,5 +39,18 @@ def pause_key(for_ms: int) -> None:
     """
     The target asks for rest: hold the messages of this message's key, this one too, for so many milliseconds; zero asks
     for nothing. A wish: the host bounds it, and takes no notice where keys are no unit of delivery (outboxd: docs/keys.md).
+    """
+    raise NotImplementedError
+def save(checkpoint: bytes) -> None:
+    """
+    Keeps a checkpoint of at most 64 KiB beside the message, in place of the one before. The checkpoint is durable when the
+    function returns. If it cannot be written, the function does not return: the host ends the attempt and says why. A call
+    saves at most 64 times, and never after `outbox.publish`: a later attempt would skip the step whose messages were dropped.
+    """
+    raise NotImplementedError
+def saved() -> Optional[bytes]:
+    """
+    The last checkpoint of this message, from this attempt or an earlier one, also after a redrive. A handler reads it before its
+    first request: the idempotency key is that of the step after the checkpoint from then on.
     """
     raise NotImplementedError

@@ -28,7 +28,8 @@ class Request:
 @dataclass
 class Response:
     """
-    What came back, whatever its status. Redirects are not followed.
+    What came back, whatever its status. Redirects are not followed. The body of an answer that was too large or broke
+    off is cut, and the header `outboxd-cut` says why; but for the success of a `GET`, which is then an error.
     """
     status: int
     headers: List[Tuple[str, str]]

@@ -24,7 +24,8 @@ class SignError(Enum):
 def hmac_sha256(secret: str, data: bytes) -> bytes:
     """
     The 32 bytes of HMAC-SHA-256 over `data`. A secret written `whsec_…` is decoded from base64 first;
-    one written `whsk_…` is of the wrong kind.
+    one written `whsk_…` is of the wrong kind. Asked for as `whsec_NAME`, the secret NAME is always decoded, as
+    the libraries of Standard Webhooks do, and of the wrong kind where it is no base64.
     
     Raises: `componentize_py_types.Err(wit_world.imports.secrets.SignError)`
     """

@@ -1,0 +1,70 @@
+//! Messages to the brokers in the manifest's `[grants.brokers]`. The relay holds the connections and the logins.
+
+use serde::Serialize;
+
+use crate::bindings::outboxd::plugin::brokers::{self, SendError};
+pub use crate::bindings::outboxd::plugin::brokers::{Outgoing, Protocol, protocol_of};
+use crate::{Failure, cancel, context, or_header, retry, to_json};
+
+/// A message for a broker. Without a body it is Kafka's tombstone, and empty elsewhere.
+#[must_use = "a message goes out when it is sent"]
+pub struct Draft<'a> {
+    broker: &'a str,
+    message: Outgoing,
+}
+
+/// Begins a message to Kafka's topic, NATS's subject, Redis's stream, or RabbitMQ's queue or `exchange/routing-key`.
+pub fn to(broker: &str, destination: impl Into<String>) -> Draft<'_> {
+    let message = Outgoing { destination: destination.into(), key: None, id: None, headers: vec![], body: None };
+    Draft { broker, message }
+}
+
+impl Draft<'_> {
+    /// Sets the key, by which Kafka chooses the partition.
+    pub fn key(mut self, key: impl Into<String>) -> Self {
+        self.message.key = Some(key.into());
+        self
+    }
+
+    /// Sets the id by which a repetition is recognised. Default: the step's idempotency key, then `KEY-2`, `KEY-3`.
+    pub fn id(mut self, id: impl Into<String>) -> Self {
+        self.message.id = Some(id.into());
+        self
+    }
+
+    /// Adds a header.
+    pub fn header(mut self, name: &str, value: impl Into<String>) -> Self {
+        self.message.headers.push((name.into(), value.into()));
+        self
+    }
+
+    /// Sends these bytes.
+    pub fn body(mut self, body: impl Into<Vec<u8>>) -> Self {
+        self.message.body = Some(body.into());
+        self
+    }
+
+    /// Sends `value` as JSON.
+    pub fn json(self, value: &impl Serialize) -> Result<Self, Failure> {
+        Ok(self.body(to_json("body", value)?))
+    }
+
+    /// Sends the message with the trace context, and fails as [`send`] does.
+    pub fn send(mut self) -> Result<(), Failure> {
+        if let Some(parent) = context::traceparent() {
+            or_header(&mut self.message.headers, "traceparent", parent);
+        }
+        send(self.broker, &self.message)
+    }
+}
+
+/// Sends exactly this message, and waits for the broker to confirm it. The failure is a cancel if the message itself is wrong, else a
+/// retry.
+pub fn send(broker: &str, message: &Outgoing) -> Result<(), Failure> {
+    brokers::send(broker, message).map_err(|error| match error {
+        SendError::Refused(why) => cancel(format!("refused: {why}")),
+        SendError::Denied(why) => retry(format!("denied: {why}"), None),
+        SendError::Unavailable(why) => retry(format!("unavailable: {why}"), None),
+        SendError::Unknown(why) => retry(format!("unknown: {why}"), None),
+    })
+}

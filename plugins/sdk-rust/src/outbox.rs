@@ -1,0 +1,49 @@
+//! Further messages for the outbox, on the topics in the manifest's `[grants] publish`.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::bindings::outboxd::plugin::outbox;
+use crate::{Failure, milliseconds, to_json};
+
+/// A message to publish.
+#[must_use = "a message is lost unless it is published"]
+pub struct NewMessage(outbox::NewMessage);
+
+/// Begins a message with `payload` as JSON.
+pub fn message(topic: &str, payload: &impl Serialize) -> Result<NewMessage, Failure> {
+    Ok(raw_message(topic, to_json("payload", payload)?))
+}
+
+/// Begins a message with these very bytes, which must be JSON.
+pub fn raw_message(topic: &str, payload: impl Into<Vec<u8>>) -> NewMessage {
+    let payload = payload.into();
+    NewMessage(outbox::NewMessage { topic: topic.into(), key: None, payload, headers: vec![], delay_ms: 0 })
+}
+
+impl NewMessage {
+    /// Sets the key.
+    pub fn key(mut self, key: impl Into<String>) -> Self {
+        self.0.key = Some(key.into());
+        self
+    }
+
+    /// Adds a header.
+    pub fn header(mut self, name: &str, value: impl Into<String>) -> Self {
+        self.0.headers.push((name.into(), value.into()));
+        self
+    }
+
+    /// Sets the wait before the first attempt.
+    pub fn delay(mut self, delay: Duration) -> Self {
+        self.0.delay_ms = milliseconds(delay);
+        self
+    }
+
+    /// Publishes the message in the transaction that marks the one in hand delivered. If it is wrong or not granted, the host ends the
+    /// attempt here.
+    pub fn publish(self) {
+        outbox::publish(&self.0);
+    }
+}

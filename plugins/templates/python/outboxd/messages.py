@@ -1,0 +1,70 @@
+"""Messages for brokers and for the outbox, and checkpoints."""
+
+import json
+import math
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from componentize_py_types import Err
+from wit_world.imports import brokers, context, outbox
+
+from .answers import AFTER_MS_MAX, not_sent, retry
+from .sender import traced
+
+# A mapping, or pairs as in `message.headers`.
+Headers = Mapping[str, str] | Iterable[tuple[str, str]]
+
+
+def send_to_broker(
+    broker: str, destination: str, body: object, *, key: str | int | None = None, id: str | None = None, headers: Headers = ()
+) -> None:
+    """Sends a message, and returns when the broker has confirmed it.
+
+    Text and bytes go as they are, None is Kafka's tombstone, and anything else goes as JSON. A repetition is recognised by `id`:
+    by default the step's idempotency key KEY, then KEY-2, KEY-3. Raises a `cancel` if the message itself is wrong, and a `retry`
+    for any other failure.
+    """
+    sent = None if body is None else bytes_of(body.encode() if isinstance(body, str) else body)
+    try:
+        brokers.send(broker, brokers.Outgoing(destination, text_of(key), text_of(id), traced(pairs_of(headers)), sent))
+    except Err as error:
+        raise not_sent(error.value) from None
+
+
+def publish(topic: str, payload: object, *, key: str | int | None = None, headers: Headers = (), delay_ms: float = 0) -> None:
+    """Publishes a message in the transaction that marks this one delivered.
+
+    The payload goes as JSON; bytes go as they are. If the message is wrong or not granted, the host ends the attempt here.
+    """
+    wait = min(max(math.ceil(delay_ms), 0), AFTER_MS_MAX)
+    outbox.publish(outbox.NewMessage(topic, text_of(key), bytes_of(payload), pairs_of(headers), wait))
+
+
+def save(value: object) -> None:
+    """Keeps a value as JSON beside the message, durably, for `saved` in a later attempt. A new step begins, with its own keys."""
+    context.save(as_json(value))
+
+
+def saved() -> Any:
+    """The last checkpoint of this message, or None. Read it before the first request."""
+    checkpoint = context.saved()
+    try:
+        return None if checkpoint is None else json.loads(checkpoint)
+    except ValueError as error:
+        raise retry(f"the checkpoint is not what this plugin reads: {error}") from None
+
+
+def bytes_of(value: object) -> bytes:
+    return bytes(value) if isinstance(value, bytes | bytearray) else as_json(value)
+
+
+def as_json(value: object) -> bytes:
+    return json.dumps(value, allow_nan=False, separators=(",", ":")).encode()
+
+
+def text_of(value: str | int | None) -> str | None:
+    return None if value is None else str(value)
+
+
+def pairs_of(headers: Headers) -> list[tuple[str, str]]:
+    return [(str(name), str(value)) for name, value in dict(headers).items()]

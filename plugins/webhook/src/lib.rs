@@ -8,4 +8,3 @@ pub mod answer;
 pub mod plugin;
 pub mod settings;
 pub mod signature;
-pub mod template;

@@ -2,10 +2,11 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use outboxd_placeholders::Fields;
+
 use crate::answer::{Answer, Verdict, verdict};
 use crate::settings::Settings;
 use crate::signature::{Signatures, signed_content, v1, v1a};
-use crate::template::Fields;
 
 wit_bindgen::generate!({ path: "../../wit/v1", world: "plugin", generate_all });
 

@@ -1,6 +1,6 @@
 //! The manifest's `[settings]`, as the plugin means them.
 
-use crate::template::Template;
+use outboxd_placeholders::Template;
 
 /// The fate of a message after a 4xx that does not ask for patience itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,12 +35,12 @@ impl Settings {
         let mut settings = Settings::default();
         for (key, value) in entries {
             match key.as_str() {
-                "url" => settings.url = template("url", &value)?,
+                "url" => settings.url = Template::setting("url", &value)?,
                 "secret" => settings.secrets = secrets(&value)?,
                 "on_4xx" => settings.on_4xx = on_4xx(&value)?,
                 "timeout_ms" => settings.timeout_ms = Some(timeout_ms(&value)?),
                 _ => match key.strip_prefix("header.") {
-                    Some(name) => settings.headers.push((header_name(name)?, template(&key, &value)?)),
+                    Some(name) => settings.headers.push((header_name(name)?, Template::setting(&key, &value)?)),
                     None => {
                         return Err(format!(
                             "unknown setting {key:?}; known: url, secret, on_4xx, timeout_ms, header.NAME"
@@ -60,10 +60,6 @@ impl Settings {
     pub fn timeout_ms(&self, deadline_ms: u64) -> u64 {
         self.timeout_ms.unwrap_or(deadline_ms.saturating_sub(1_000).max(deadline_ms * 2 / 3))
     }
-}
-
-fn template(key: &str, value: &str) -> Result<Template, String> {
-    Template::parse(value).map_err(|why| format!("setting `{key}`: {why}"))
 }
 
 fn secrets(value: &str) -> Result<Vec<String>, String> {

@@ -49,8 +49,18 @@ impl Template {
         Ok(Template(pieces))
     }
 
+    /// Parses the value of the setting `name`, which an error names.
+    pub fn setting(name: &str, text: &str) -> Result<Template, String> {
+        Template::parse(text).map_err(|why| format!("setting `{name}`: {why}"))
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// As plain text, with each value as it is. It is not for URLs and headers of HTTP, in which the host fills in secrets.
+    pub fn text(&self, message: &Fields<'_>) -> Result<String, String> {
+        self.fill(message, |_, value| Ok(value.to_owned()))
     }
 
     /// As a URL. A template that is one place and nothing else takes the value for a whole URL (the host's guard looks at
@@ -65,7 +75,7 @@ impl Template {
             _ => self.fill(message, |field, value| match value {
                 // They would climb out of the path they were put into.
                 "." | ".." => Err(format!("the message's {} is {value:?}, which fits in no URL", field.name())),
-                _ => Ok(percent_encoded(value)),
+                _ => Ok(percent_encoded(value, is_unreserved)),
             }),
         }
     }
@@ -136,13 +146,22 @@ impl Field {
     }
 }
 
-/// Everything but RFC 3986's unreserved characters as `%XX`.
-fn percent_encoded(value: &str) -> String {
-    let encode = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    value.bytes().map(encode).collect()
+/// RFC 3986's characters that mean nothing special in a URL.
+fn is_unreserved(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~')
+}
+
+/// Writes each byte as `%XX`, except for the ASCII characters that `is_plain` accepts.
+pub fn percent_encoded(value: &str, is_plain: impl Fn(u8) -> bool) -> String {
+    let digit = |half: u8| char::from(b"0123456789ABCDEF"[usize::from(half)]);
+    let mut encoded = String::with_capacity(value.len());
+    for byte in value.bytes() {
+        match is_plain(byte) {
+            true => encoded.push(char::from(byte)),
+            false => encoded.extend(['%', digit(byte >> 4), digit(byte & 15)]),
+        }
+    }
+    encoded
 }
 
 #[cfg(test)]

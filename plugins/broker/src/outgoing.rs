@@ -1,0 +1,177 @@
+//! Makes the broker's message of the outbox's.
+
+use outboxd_placeholders::{Fields, Template};
+use outboxd_plugin::Message;
+use outboxd_plugin::broker::{Outgoing, Protocol};
+
+use crate::event::{Event, structured_header};
+use crate::settings::{Format, Settings};
+
+/// Fails if the message lacks a value that the settings ask for.
+pub fn outgoing(
+    message: &Message,
+    settings: &Settings,
+    protocol: Protocol,
+    traceparent: Option<String>,
+) -> Result<Outgoing, String> {
+    let Message { id, topic, key, headers, payload, .. } = message;
+    let fields = Fields { id, topic, key: key.as_deref(), headers };
+    let filled = |template: &Option<Template>| template.as_ref().map(|template| template.text(&fields)).transpose();
+    let destination = filled(&settings.destination)?.unwrap_or_else(|| topic.clone());
+    let key = filled(&settings.key)?.or_else(|| key.clone()).filter(|key| !key.is_empty());
+
+    let mut headers = headers.clone();
+    replace(&mut headers, traceparent.map(|parent| ("traceparent".into(), parent)));
+    for (name, value) in &settings.headers {
+        replace(&mut headers, [(name.clone(), value.text(&fields)?)]);
+    }
+
+    let event = || Event::of(&fields, message.created_at_ms, settings);
+    let body = match settings.format {
+        Format::Raw => payload.clone(),
+        Format::Binary => {
+            // Receivers tell the modes apart by this header, also on NATS, where the event does not set it.
+            remove(&mut headers, "content-type");
+            replace(&mut headers, event()?.headers(protocol));
+            payload.clone()
+        }
+        Format::Structured => {
+            replace(&mut headers, [structured_header(protocol)]);
+            event()?.around(payload)
+        }
+    };
+    let is_tombstone = settings.tombstones && payload.trim_ascii() == b"null";
+    Ok(Outgoing { destination, key, id: None, headers, body: (!is_tombstone).then_some(body) })
+}
+
+/// Adds headers, each in place of those of its name.
+fn replace(headers: &mut Vec<(String, String)>, new: impl IntoIterator<Item = (String, String)>) {
+    for header in new {
+        remove(headers, &header.0);
+        headers.push(header);
+    }
+}
+
+fn remove(headers: &mut Vec<(String, String)>, name: &str) {
+    headers.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::tests::{pairs, with_a_broker};
+
+    const PAYLOAD: &str = r#"{"total": 12.50,  "id": 7}"#;
+    const BINARY: (&str, &str) = ("format", "cloudevents-binary");
+
+    fn order() -> Message {
+        Message {
+            id: "m-1".into(),
+            topic: "orders.created".into(),
+            key: Some("c-7".into()),
+            payload: PAYLOAD.into(),
+            headers: pairs(&[("Tenant", "a \"é\" 1%")]),
+            attempt: 1,
+            created_at_ms: 1_500,
+        }
+    }
+
+    fn sent(message: &Message, settings: &[(&str, &str)], protocol: Protocol) -> Outgoing {
+        outgoing(message, &with_a_broker(settings).unwrap(), protocol, None).unwrap()
+    }
+
+    fn values<'a>(sent: &'a Outgoing, name: &str) -> Vec<&'a str> {
+        sent.headers.iter().filter(|(known, _)| known == name).map(|(_, value)| value.as_str()).collect()
+    }
+
+    #[test]
+    fn a_message_goes_as_it_is_by_default() {
+        let sent = sent(&order(), &[], Protocol::Kafka);
+
+        assert_eq!((sent.destination, sent.key), (order().topic, order().key));
+        assert_eq!((sent.headers, sent.body), (order().headers, Some(order().payload)));
+    }
+
+    #[test]
+    fn destination_key_and_headers_come_from_templates() {
+        let settings = [("destination", "shop/{topic}"), ("key", "{key}:{id}"), ("header.TENANT", "of {key}")];
+
+        let filled = sent(&order(), &settings, Protocol::Amqp);
+
+        assert_eq!((&*filled.destination, filled.key.as_deref()), ("shop/orders.created", Some("c-7:m-1")));
+        assert_eq!(filled.headers, pairs(&[("TENANT", "of c-7")]));
+        assert_eq!(sent(&order(), &[("key", "")], Protocol::Kafka).key, None);
+    }
+
+    #[test]
+    fn a_value_that_the_message_lacks_is_named() {
+        let settings = with_a_broker(&[("destination", "orders.{header.region}")]).unwrap();
+
+        let error = outgoing(&order(), &settings, Protocol::Nats, None).unwrap_err();
+
+        assert!(error.contains("no header \"region\""), "{error}");
+    }
+
+    #[test]
+    fn the_attempts_trace_context_replaces_the_producers() {
+        let message = Message { headers: pairs(&[("traceparent", "producer")]), ..order() };
+
+        let sent = outgoing(&message, &with_a_broker(&[]).unwrap(), Protocol::Kafka, Some("attempt".into())).unwrap();
+
+        assert_eq!(values(&sent, "traceparent"), ["attempt"]);
+    }
+
+    #[test]
+    fn null_is_a_tombstone_only_if_the_settings_say_so() {
+        let (null, tombstones) = (Message { payload: " null".into(), ..order() }, [("tombstones", "true")]);
+
+        assert_eq!(sent(&null, &tombstones, Protocol::Kafka).body, None);
+        assert_eq!(sent(&null, &[], Protocol::Kafka).body, Some(" null".into()));
+        assert_eq!(sent(&order(), &tombstones, Protocol::Kafka).body, Some(PAYLOAD.into()));
+    }
+
+    #[test]
+    fn a_binary_event_has_the_names_and_values_of_its_protocols_binding() {
+        for (protocol, prefix, content_type, subject) in [
+            (Protocol::Kafka, "ce_", "content-type", "a \"é\" 1%"),
+            (Protocol::Redis, "ce_", "content-type", "a \"é\" 1%"),
+            (Protocol::Amqp, "cloudEvents_", "content-type", "a \"é\" 1%"),
+            (Protocol::Nats, "ce-", "ce-datacontenttype", "a%20%22%C3%A9%22%201%25"),
+        ] {
+            let sent = sent(&order(), &[BINARY, ("subject", "{header.tenant}")], protocol);
+
+            let attributes = ["specversion", "id", "source", "type", "time", "subject", "partitionkey"];
+            assert_eq!(
+                attributes.map(|name| values(&sent, &format!("{prefix}{name}"))).concat(),
+                ["1.0", "m-1", "/outboxd", "orders.created", "1970-01-01T00:00:01.500Z", subject, "c-7"]
+            );
+            assert_eq!(values(&sent, content_type), ["application/json"]);
+            assert_eq!((sent.headers.len(), sent.body), (9, Some(PAYLOAD.into())));
+        }
+    }
+
+    #[test]
+    fn a_producers_header_changes_neither_an_attribute_nor_the_mode() {
+        let headers = pairs(&[("ce-id", "other"), ("Content-Type", "application/cloudevents+json")]);
+
+        let sent = sent(&Message { headers, ..order() }, &[BINARY], Protocol::Nats);
+
+        assert_eq!((values(&sent, "ce-id"), values(&sent, "Content-Type")), (vec!["m-1"], vec![]));
+    }
+
+    #[test]
+    fn a_structured_event_holds_the_payload_byte_for_byte() {
+        let settings = [("format", "cloudevents-structured"), ("source", "/shop/{key}"), ("type", "{header.tenant}")];
+        let expected = concat!(
+            r#"{"specversion":"1.0","id":"m-1","source":"/shop/c-7","type":"a \"é\" 1%","#,
+            r#""time":"1970-01-01T00:00:01.500Z","datacontenttype":"application/json","partitionkey":"c-7","#,
+            r#""data":{"total": 12.50,  "id": 7}}"#,
+        );
+        for (protocol, header) in [(Protocol::Kafka, "content-type"), (Protocol::Nats, "Content-Type")] {
+            let sent = sent(&order(), &settings, protocol);
+
+            assert_eq!(values(&sent, header), ["application/cloudevents+json; charset=UTF-8"]);
+            assert_eq!(String::from_utf8(sent.body.unwrap()).unwrap(), expected);
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! The manifest's `[settings]`, as the plugin means them.
+
+use outboxd_placeholders::Template;
+
+const KNOWN: &str = "broker, destination, key, header.NAME, format, source, type, subject, tombstones";
+
+/// The form of a message on the broker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Format {
+    /// Payload and headers as they are.
+    #[default]
+    Raw,
+    /// A CloudEvent with its attributes in headers.
+    Binary,
+    /// A CloudEvent as one JSON object.
+    Structured,
+}
+
+/// The broker, and the way to make its message.
+#[derive(Debug, Default)]
+pub struct Settings {
+    /// `broker`: a name of `[brokers]`. Required.
+    pub broker: String,
+    /// `destination`. Default: the message's topic.
+    pub destination: Option<Template>,
+    /// `key`; an empty one sends none. Default: the message's key, if it has one.
+    pub key: Option<Template>,
+    /// `header.NAME`: one more header. Its name keeps its letter case, which brokers distinguish.
+    pub headers: Vec<(String, Template)>,
+    pub format: Format,
+    /// `source` of a CloudEvent. Default: `/outboxd`.
+    pub source: Option<Template>,
+    /// `type` of a CloudEvent. Default: the message's topic.
+    pub event_type: Option<Template>,
+    /// `subject` of a CloudEvent. Default: none.
+    pub subject: Option<Template>,
+    /// `tombstones`: the payload `null` is sent without a body.
+    pub tombstones: bool,
+}
+
+impl Settings {
+    /// Reads the entries of `wasi:config/store`. A key without effect is an error: a misspelled `destination` must not send messages
+    /// elsewhere in silence.
+    pub fn parse(entries: impl IntoIterator<Item = (String, String)>) -> Result<Settings, String> {
+        let mut settings = Settings::default();
+        for (name, value) in entries {
+            match name.as_str() {
+                "broker" => settings.broker = value,
+                "destination" => settings.destination = Some(not_empty(&name, &value)?),
+                "key" => settings.key = Some(template(&name, &value)?),
+                "format" => settings.format = format(&value)?,
+                "source" => settings.source = Some(not_empty(&name, &value)?),
+                "type" => settings.event_type = Some(not_empty(&name, &value)?),
+                "subject" => settings.subject = Some(not_empty(&name, &value)?),
+                "tombstones" => settings.tombstones = tombstones(&value)?,
+                _ => match name.strip_prefix("header.").filter(|header| !header.is_empty()) {
+                    Some(header) => settings.headers.push((header.into(), template(&name, &value)?)),
+                    None => return Err(format!("unknown setting {name:?}; known: {KNOWN}")),
+                },
+            }
+        }
+        settings.check()?;
+        Ok(settings)
+    }
+
+    fn check(&self) -> Result<(), &'static str> {
+        let has_attributes = self.source.is_some() || self.event_type.is_some() || self.subject.is_some();
+        if self.broker.is_empty() {
+            Err("setting `broker` is missing: name a broker of outboxd.toml, in [settings] of the manifest")
+        } else if self.format == Format::Raw && has_attributes {
+            Err("settings `source`, `type` and `subject` are for CloudEvents: set `format`, or leave them out")
+        } else if self.format == Format::Structured && self.tombstones {
+            Err("setting `tombstones` needs another `format`: a structured CloudEvent always has a body")
+        } else {
+            Ok(())
+        }
+    }
+}
+
+fn template(name: &str, value: &str) -> Result<Template, String> {
+    if value.contains("{{secret:") {
+        return Err(format!("setting `{name}` names a secret, which is filled in for HTTP only: leave it out"));
+    }
+    Template::setting(name, value)
+}
+
+fn not_empty(name: &str, value: &str) -> Result<Template, String> {
+    match value {
+        "" => Err(format!("setting `{name}` is empty; leave it out for its default")),
+        _ => template(name, value),
+    }
+}
+
+fn format(value: &str) -> Result<Format, String> {
+    match value {
+        "raw" => Ok(Format::Raw),
+        "cloudevents-binary" => Ok(Format::Binary),
+        "cloudevents-structured" => Ok(Format::Structured),
+        _ => Err(format!(
+            "setting `format` is {value:?}; it can be \"raw\", \"cloudevents-binary\" or \"cloudevents-structured\""
+        )),
+    }
+}
+
+fn tombstones(value: &str) -> Result<bool, String> {
+    value.parse().map_err(|_| format!("setting `tombstones` is {value:?}; it can be \"true\" or \"false\""))
+}
+
+#[cfg(test)]
+pub mod tests {
+    use super::*;
+
+    pub fn pairs(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
+        pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    }
+
+    pub fn with_a_broker(entries: &[(&str, &str)]) -> Result<Settings, String> {
+        Settings::parse(pairs(&[&[("broker", "events")], entries].concat()))
+    }
+
+    #[test]
+    fn mistakes_are_named() {
+        assert!(Settings::parse([]).unwrap_err().contains("`broker` is missing"));
+        for (entries, words) in [
+            (&[("destinaton", "orders")][..], "unknown setting \"destinaton\""),
+            (&[("header.", "a")], "unknown setting \"header.\""),
+            (&[("destination", "")], "`destination` is empty"),
+            (&[("key", "{kay}")], "setting `key`: {kay} is no place"),
+            (&[("header.token", "{{secret:TOKEN}}")], "for HTTP only"),
+            (&[("format", "cloudevents")], "\"cloudevents-binary\""),
+            (&[("source", "/shop")], "set `format`"),
+            (&[("tombstones", "yes")], "\"true\" or \"false\""),
+            (&[("tombstones", "true"), ("format", "cloudevents-structured")], "always has a body"),
+        ] {
+            let error = with_a_broker(entries).unwrap_err();
+
+            assert!(error.contains(words), "{error}");
+        }
+    }
+}

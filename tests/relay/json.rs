@@ -85,18 +85,18 @@ fn the_fields_of_every_json_output_stay_as_they_are() {
     assert_eq!(json("doctor", &["--plugins", "nowhere"]), "[].advice [].check [].found [].verdict");
     assert_eq!(
         json("plugin list", &["--admin", &admin]),
-        "[].calls [].canary [].digest [].error [].faults [].file [].hosts [].last_error [].limits [].limits.concurrency \
+        "[].brokers [].calls [].canary [].digest [].error [].faults [].file [].hosts [].last_error [].limits [].limits.concurrency \
          [].limits.cpu_ms [].limits.deadline_ms [].limits.memory_bytes [].loaded_at_ms [].name [].previous \
          [].private_networks [].secrets [].state [].tcp [].topics"
     );
     assert_eq!(
         json("plugin check", &[component]),
-        "bytes compile_ms digest exports file goldens hosts imports memory_bytes memory_bytes_at_start private_networks \
-         secrets start_ms tcp topics untrusted"
+        "brokers bytes compile_ms digest exports file goldens hosts imports memory_bytes memory_bytes_at_start private_networks \
+         publish secrets start_ms subscribe tcp topics untrusted"
     );
     assert_eq!(
         json("plugin invoke", &[component, "--topic", "verbs", "--payload", payload]),
-        "after_ms cpu_us error memory_bytes outcome requests response_excerpt"
+        "after_ms cpu_us error memory_bytes outcome published requests response_excerpt saved sends"
     );
     assert_eq!(pinned, commands_with_json(&stage.outboxd(&["man"]).ok()), "a command's fields are not pinned here");
 }

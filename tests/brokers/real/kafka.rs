@@ -92,7 +92,7 @@ fn a_producer_with_a_fatal_error_is_replaced() {
     let Some(peer) = Peer::start(Kafka) else { return };
     let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
     let relay = stage.relay();
-    peer.mock().cluster().request_errors(Produce, &[RD_KAFKA_RESP_ERR_CLUSTER_AUTHORIZATION_FAILED]);
+    peer.mock().cluster().request_errors(Produce, &[RD_KAFKA_RESP_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER]);
 
     let id = stage.deliver(&topic);
 

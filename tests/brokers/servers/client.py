@@ -4,6 +4,7 @@ import asyncio
 import json
 import subprocess
 import sys
+from contextlib import closing
 from typing import Any
 
 Stored = dict[str, Any]
@@ -16,8 +17,9 @@ def kafka(port: int, verb: str, topic: str) -> list[Stored]:
     from kafka.partitioner.default import murmur2
 
     if verb == "create":
-        with KafkaAdminClient(bootstrap_servers=f"127.0.0.1:{port}") as admin:
-            admin.create_topics({topic: {"num_partitions": 3, "replication_factor": 1}})
+        with closing(KafkaAdminClient(bootstrap_servers=f"127.0.0.1:{port}")) as admin:
+            topics: Any = {topic: {"num_partitions": 3, "replication_factor": 1}}
+            admin.create_topics(topics)
         return []
     command = ["kcat", "-C", "-b", f"127.0.0.1:{port}", "-t", topic, "-e", "-J", "-X", "fetch.wait.max.ms=50"]
     lines = subprocess.run(command, check=True, stdout=subprocess.PIPE, timeout=60).stdout.splitlines()
@@ -38,7 +40,7 @@ def amqp(port: int, verb: str, queue: str) -> list[Stored]:
         count = channel.queue_declare(queue, durable=True, passive=verb == "read").method.message_count
         channel.queue_bind(queue, "amq.topic", f"{queue}.*")
         stored: list[Stored] = []
-        for _ in range(count):
+        for _ in range(count or 0):
             got: Any = channel.basic_get(queue)
             _, properties, body = got
             headers = properties.headers

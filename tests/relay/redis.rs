@@ -18,7 +18,7 @@ mod resp;
 mod places;
 
 mod cluster;
-mod server;
+pub mod server;
 
 use server::Redis;
 
@@ -30,8 +30,17 @@ fn stage_for(redis: &Redis, settings: &str) -> Stage {
 fn stage_at(address: &str, settings: &str) -> Stage {
     let stage = Stage::sqlite();
     stage.configure(&format!("tcp = [\"{address}\"]"));
-    let manifest = include_str!("../../plugins/redis/redis.toml").replace("redis.internal:6379", address);
+    let manifest = include_str!("redis/direct.toml").replace("redis.internal:6379", address);
     stage.install("redis", &guests::plugin("redis"), &format!("{manifest}{settings}\n"));
+    stage
+}
+
+/// Installs the manifest of `plugins/`, with which the relay holds the connection.
+fn stage_with_a_broker(redis: &Redis, settings: &str) -> Stage {
+    let stage = Stage::sqlite();
+    stage.configure(&format!("[brokers]\nstreams = {{ url = \"redis://{}\" }}", redis.address()));
+    let manifest = include_str!("../../plugins/redis/redis.toml");
+    std::fs::write(stage.plugins().join("redis.toml"), format!("{manifest}{settings}\n")).expect("written");
     stage
 }
 
@@ -79,6 +88,36 @@ fn a_message_that_comes_again_adds_nothing() {
     stage.wait_until(&id, "delivered");
 
     assert_eq!(redis.ask(&["EXISTS", "events.order"]), "0");
+}
+
+#[test]
+fn a_broker_and_an_address_give_the_same_entry_and_the_same_memory_of_it() {
+    let Some(redis) = Redis::start() else { return };
+    for (stage, stream) in
+        [(stage_for(&redis, ""), "events.direct"), (stage_with_a_broker(&redis, ""), "events.relayed")]
+    {
+        let id = &stage.publish_lines_of_key(stream, "c-7", &[r#"{"total": 1.50}"#.into()])[0];
+        let _relay = stage.relay();
+
+        stage.wait_until(id, "delivered");
+
+        let entries = redis.entries(stream);
+        let created = entries[0][7].parse::<u64>().expect("milliseconds").to_string();
+        let entry =
+            ["id", id, "topic", stream, "key", "c-7", "created_at_ms", &created, "payload", r#"{"total": 1.50}"#];
+        assert_eq!(entries, [entry]);
+        assert_eq!(redis.ask(&["EXISTS", &format!("{{{stream}}}:outboxd:{id}")]), "1");
+    }
+}
+
+#[test]
+fn a_setting_that_a_broker_would_ignore_is_named() {
+    let Some(redis) = Redis::start() else { return };
+    let stage = stage_with_a_broker(&redis, "length = \"10\"");
+
+    let said = stage.outboxd(&["plugin", "invoke", "plugins/redis.toml", "--payload", "{}"]).stdout;
+
+    assert!(said.contains("retry: setting `length` has no effect with `broker`"), "{said}");
 }
 
 #[test]

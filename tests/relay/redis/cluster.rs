@@ -32,7 +32,7 @@ fn stage_for(nodes: &[Redis], granted: &[Redis], settings: &str) -> Stage {
     let stage = Stage::sqlite();
     let granted: Vec<String> = granted.iter().map(|node| format!("{:?}", node.address())).collect();
     stage.configure(&format!("tcp = [{}]", granted.join(", ")));
-    let manifest = include_str!("../../../plugins/redis/redis.toml")
+    let manifest = include_str!("direct.toml")
         .replace("tcp = [\"redis.internal:6379\"]", &format!("tcp = [{}]", granted.join(", ")))
         .replace("redis.internal:6379", &nodes[0].address());
     stage.install("redis", &guests::plugin("redis"), &format!("{manifest}{settings}\n"));

@@ -1,6 +1,9 @@
 //! Plugins in each language, made by the commands of their pages in docs/plugins, with a handler that does what its
 //! message says.
 
+mod pages;
+mod steps;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,18 +13,12 @@ use outboxd_test_support::tools::tool;
 use outboxd_test_support::wait_for;
 use serde_json::{Value, json};
 
+use self::pages::{C, GO, JS, PYTHON, RUST, commands};
+use crate::redis::server::Redis;
 use crate::stage::{PATIENCE, RelayProcess, Stage, cache};
 
 const MESSAGES: usize = 1000;
 const LONG_ANSWERS: usize = 50;
-
-/// Page that all languages share.
-const SHARED: &str = include_str!("../../docs/plugins/README.md");
-const RUST: &str = include_str!("../../docs/plugins/rust.md");
-const JS: &str = include_str!("../../docs/plugins/js.md");
-const PYTHON: &str = include_str!("../../docs/plugins/python.md");
-const GO: &str = include_str!("../../docs/plugins/go.md");
-const C: &str = include_str!("../../docs/plugins/c.md");
 
 struct Language {
     page: String,
@@ -50,6 +47,7 @@ fn rust() {
         handler: &[
             ("src/lib.rs", include_str!("languages/lib.rs")),
             ("src/invoice.rs", include_str!("languages/invoice.rs")),
+            ("src/payment.rs", include_str!("languages/payment.rs")),
         ],
         answer_bytes: LARGE,
         mistakes: &[
@@ -75,6 +73,11 @@ const JS_MISTAKES: &[(&str, &str, &str)] = &[
     ("fail-by-itself", "fault", "TypeError: cannot read property 'total' of null\n    at never (does.ts:"),
     ("wrap-an-error", "retry", "Error: billing is down"),
     ("ask-elsewhere", "retry", "TypeError: fetch failed: no answer: denied"),
+    ("send-nothing", "fault", "the body is of type undefined, which JSON cannot hold"),
+    ("forget-a-send", "retry", "denied: "),
+    ("misspell-an-option", "fault", "unknown option \"delay\"; known: key, headers, delayMs"),
+    ("save-a-promise", "fault", "the checkpoint is a promise: write `await` before it"),
+    ("import-contract-1.0", "cancel", "time is left: true"),
 ];
 
 #[test]
@@ -88,6 +91,7 @@ fn js() {
                 ("plugin.js", JS_HANDLER),
                 ("does.ts", include_str!("languages/does.ts")),
                 ("invoice.js", include_str!("languages/invoice.js")),
+                ("payment.js", include_str!("languages/payment.js")),
             ],
             answer_bytes: QUICKJS_ANSWER_BYTES,
             mistakes: JS_MISTAKES,
@@ -107,6 +111,7 @@ fn ts() {
                 ("plugin.ts", JS_HANDLER),
                 ("does.ts", include_str!("languages/does.ts")),
                 ("invoice.js", include_str!("languages/invoice.js")),
+                ("payment.js", include_str!("languages/payment.js")),
             ],
             answer_bytes: QUICKJS_ANSWER_BYTES,
             mistakes: &[],
@@ -124,6 +129,7 @@ fn python() {
             handler: &[
                 ("app.py", include_str!("languages/app.py")),
                 ("invoice.py", include_str!("languages/invoice.py")),
+                ("payment.py", include_str!("languages/payment.py")),
             ],
             answer_bytes: LARGE,
             mistakes: &[
@@ -158,12 +164,14 @@ fn go() {
                 ("plugin.go", include_str!("languages/plugin.go")),
                 ("bare/bare.go", include_str!("languages/bare.go")),
                 ("invoice.go", include_str!("languages/invoice.go")),
+                ("payment.go", include_str!("languages/payment.go")),
             ],
             answer_bytes: LARGE,
             mistakes: &[
                 ("elsewhere", "retry", "denied: https://elsewhere.example"),
                 ("dial", "retry", "a plugin has no sockets: import _ \"outboxd/nethttp\""),
                 ("forget-a-request", "fault", "a goroutine sent a request after the handler had returned"),
+                ("forget-a-send", "fault", "a goroutine sent a message after the handler had returned"),
                 ("forget-a-sleeper", "fault", "the handler returned while a goroutine of its own still ran"),
                 ("panic", "fault", "panic: runtime error: index out of range [14] with length 0, at plugin.go:"),
                 ("exit", "fault", "called exit(0) before answering"),
@@ -183,11 +191,13 @@ fn c() {
             handler: &[
                 ("handler.c", include_str!("languages/handler.c")),
                 ("invoice.inc", include_str!("languages/invoice.c")),
+                ("payment.inc", include_str!("languages/payment.c")),
             ],
             answer_bytes: LARGE,
             mistakes: &[
                 ("forget-a-cancel", "cancel", "an order cannot cost less than nothing"),
                 ("forget-a-request", "retry", "no answer: "),
+                ("forget-a-send", "retry", "denied: "),
                 ("no-reason", "fault", "deliver returned false, but nothing says why"),
                 ("no-url", "retry", "there is no URL; is it in [settings] of the manifest?"),
                 ("assert", "fault", "Assertion failed: url == NULL"),
@@ -207,29 +217,22 @@ fn is_there(program: &str) -> bool {
 }
 
 fn works(language: &Language) {
+    let Some(redis) = Redis::start() else { return };
     let stage = Stage::postgres();
     let receiver = Receiver::start();
-    stage.configure("[secrets]\nBILLING_KEY = { env = \"BILLING_KEY\" }");
+    let brokers = format!("[brokers]\nevents = {{ url = \"redis://{}\" }}\n", redis.address());
+    stage.configure(&(brokers + "[secrets]\nBILLING_KEY = { env = \"BILLING_KEY\" }"));
     follow_the_page(language, &stage, &receiver);
     grant_more(&stage, &receiver);
     mistakes_are_named(&stage, language.mistakes);
+    steps::options_arrive_and_only_a_refusal_cancels(&stage);
     let _relay: RelayProcess = stage.relay_in(&[("BILLING_KEY", "key-7")]);
 
     two_requests_of_each_message_arrive_once(&stage, &receiver);
     the_api_with_a_token_gets_one_invoice(&stage, &receiver);
     what_is_no_order_is_refused(&stage);
     odd_answers_are_told(&stage, &receiver, language.answer_bytes);
-}
-
-/// Finds the `sh` blocks of a page.
-fn blocks(page: &str) -> impl Iterator<Item = &str> {
-    page.split("\n```sh\n").skip(1).map(|block| block.split("\n```").next().unwrap_or_default())
-}
-
-/// Joins the commands of a language: the first block of its page replaces the first one of the shared page.
-fn commands(page: &str) -> Vec<String> {
-    let lines = blocks(page).take(1).chain(blocks(SHARED).skip(1)).flat_map(str::lines);
-    lines.map(str::to_owned).collect()
+    steps::a_resumed_step_sends_the_keys_that_it_sent_before(&stage, &receiver, &redis);
 }
 
 /// Runs every command of the page except the last, which starts the relay. The plugin is then in the relay's folder.
@@ -278,11 +281,12 @@ fn run(stage: &Stage, tools: &[PathBuf], command: &str) {
     assert!(output.status.success(), "{command}\n{}\n{}", said(&output.stdout), said(&output.stderr));
 }
 
-/// Extends the page's manifest: an instance serves many messages, each message has one attempt, and the example gets
-/// its settings.
+/// Extends the page's manifest: an instance serves many messages, each message has one attempt, and the examples get
+/// their settings and grants.
 fn grant_more(stage: &Stage, receiver: &Receiver) {
     let file = stage.plugins().join("orders.toml");
-    let mut manifest = std::fs::read_to_string(&file).expect("the manifest");
+    let grants = "[grants]\npublish = [\"mail.*\"]\nbrokers = { events = [\"payments\"] }\n";
+    let mut manifest = std::fs::read_to_string(&file).expect("the manifest").replace("[grants]\n", grants);
     let target = receiver.url("");
     // The manifest ends with `[settings]`.
     manifest += &format!("api = {target:?}\n[grants.secrets]\nBILLING_KEY = [{target:?}]\n[retry]\nmax_attempts = 1\n");
@@ -395,38 +399,5 @@ fn odd_answers_are_told(stage: &Stage, receiver: &Receiver, answer_bytes: usize)
     for id in stage.publish_lines("orders", &vec![r#"{"id": 7, "total": 1.5}"#.to_owned(); LONG_ANSWERS]) {
         let message = stage.wait_until(&id, "dead");
         assert_eq!(message["reason"], "cancelled", "{message:#}");
-    }
-}
-
-#[test]
-fn the_shared_page_begins_as_a_languages_own_does() {
-    let first = blocks(SHARED).next();
-
-    assert!(first.is_some() && first == blocks(JS).next(), "{first:?}");
-}
-
-#[test]
-fn each_page_shows_handlers_that_work() {
-    for (page, fence, template, invoice) in [
-        (
-            RUST,
-            "```rust\n",
-            include_str!("../../plugins/templates/rust/src/lib.rs"),
-            include_str!("languages/invoice.rs"),
-        ),
-        (JS, "```js\n", include_str!("../../plugins/templates/js/plugin.js"), include_str!("languages/invoice.js")),
-        (
-            PYTHON,
-            "```python\n",
-            include_str!("../../plugins/templates/python/app.py"),
-            include_str!("languages/invoice.py"),
-        ),
-        (GO, "```go\n", include_str!("../../plugins/templates/go/plugin.go"), include_str!("languages/invoice.go")),
-        (C, "```c\n", include_str!("../../plugins/templates/c/handler.c"), include_str!("languages/invoice.c")),
-    ] {
-        let shown: Vec<&str> = page.split(fence).skip(1).filter_map(|rest| rest.split("```").next()).collect();
-        let [handler, api] = shown[..] else { panic!("the page shows the template's handler, and one with a token") };
-        assert!(template.contains(handler), "the page shows another handler than the template's:\n{handler}");
-        assert!(invoice.contains(api), "the page shows another handler than the one that is tested:\n{api}");
     }
 }

@@ -71,6 +71,11 @@ fn redis() {
 }
 
 #[test]
+fn broker() {
+    assert_eq!(loads("broker", &guests::plugin("broker"), &[]), Ok(()));
+}
+
+#[test]
 fn print() {
     assert_eq!(loads("print", &guests::plugin("print"), &[]), Ok(()));
 }
@@ -88,7 +93,7 @@ fn without_hashes(component: &[u8]) -> Vec<u8> {
 
 #[test]
 fn the_program_embeds_what_the_sources_of_its_plugins_build() {
-    for name in ["print", "redis", "webhook"] {
+    for name in ["broker", "print", "redis", "webhook"] {
         let embedded = std::fs::read(plugins().join(name).with_extension("wasm")).expect("an embedded component");
         let built = std::fs::read(guests::plugin(name)).expect("a component");
 

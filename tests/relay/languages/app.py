@@ -11,6 +11,7 @@ import urllib.request
 import uuid
 from collections.abc import Callable
 
+from payment import handle as payment
 from template import handle as template
 
 import outboxd
@@ -39,6 +40,17 @@ async def two(_: object = None) -> None:
     answer = outboxd.post(setting("url"), {"random": numbers()})
     if answer.status != 200:
         raise retry(f"HTTP {answer.status}")
+
+
+async def pay(message: Message) -> None:
+    payment(message)
+    await two()
+
+
+def pass_on(message: Message) -> None:
+    outboxd.send_to_broker("events", "payments", None, id="gone-7")
+    outboxd.send_to_broker("events", "payments", message.payload)
+    outboxd.publish("mail.copy", message.payload)
 
 
 def numbers() -> list[object]:
@@ -84,6 +96,8 @@ def leave(_: object) -> None:
 WORKS: dict[str, Callable[[Message], object]] = {
     "two": two,
     "invoice": invoice,
+    "pay": pay,
+    "pass-on": pass_on,
     "return-a-cancel": lambda _: cancel("no order"),
     "return-a-retry": lambda _: retry("not now", 10),
     "return-an-error": lambda _: ValueError("no order"),

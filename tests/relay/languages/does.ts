@@ -1,8 +1,10 @@
 // Does what its message says: sends two requests, or makes a mistake that must not pass for a delivery. Without a word it is the template's
 // handler.
+import { deadlineMs } from 'outboxd:plugin/context@1.0.0';
 import { handle as invoice } from './invoice.js';
 import type { Message } from './outboxd.js';
-import { cancel, jsonOf, post, request, retry, setting, uuid } from './outboxd.js';
+import { cancel, jsonOf, post, publish, request, retry, save, sendToBroker, setting, uuid } from './outboxd.js';
+import { handle as pay } from './payment.js';
 import { handle as template } from './template.js';
 
 const elsewhere = 'https://elsewhere.example/';
@@ -18,6 +20,20 @@ export async function handle(message: Message): Promise<unknown> {
 const works: Record<string, (message: Message) => unknown> = {
   two,
   invoice,
+  pay: (message) => {
+    pay(message);
+    return two();
+  },
+  'pass-on': ({ payload }) => {
+    sendToBroker('events', 'payments', null, { id: 'gone-7' });
+    sendToBroker('events', 'payments', payload);
+    publish('mail.copy', payload);
+  },
+  'send-nothing': () => sendToBroker('events', 'payments', undefined),
+  'forget-a-send': () => void Promise.resolve().then(() => sendToBroker('events', 'elsewhere', 'text')),
+  'misspell-an-option': () => publish('mail.copy', {}, { delay: 5 } as object),
+  'save-a-promise': () => save(Promise.resolve(7)),
+  'import-contract-1.0': () => cancel(`time is left: ${deadlineMs() > 0}`),
   'return-a-cancel': () => cancel('no order'),
   'return-a-retry': () => retry('not now', 10),
   'return-an-error': () => new Error('no order'),

@@ -9,6 +9,9 @@
 #define deliver invoice
 #include "invoice.inc"
 #undef deliver
+#define deliver pay
+#include "payment.inc"
+#undef deliver
 #define deliver template
 #include "template.inc"
 #undef deliver
@@ -27,6 +30,16 @@ static bool two(const char *url, outboxd_failure *failure)
     return true;
 }
 
+static bool pass_on(plugin_list_u8_t payload, outboxd_failure *failure)
+{
+    publish((outboxd_new_message){.topic = "mail.copy", .payload = payload});
+    // A dismissed failure does not count.
+    if (!send_to_broker(NULL, (outboxd_outgoing){0}, failure))
+        dismiss(failure);
+    return send_to_broker("events", (outboxd_outgoing){.destination = "payments", .id = "gone-7"}, failure) &&
+           send_to_broker("events", (outboxd_outgoing){.destination = "payments", .body = payload}, failure);
+}
+
 bool deliver(const outboxd_message *message, outboxd_failure *failure)
 {
     const char *order = json_text(message->payload, "do"), *url = setting("url");
@@ -36,6 +49,14 @@ bool deliver(const outboxd_message *message, outboxd_failure *failure)
         return two(url, failure);
     if (strcmp(order, "invoice") == 0)
         return invoice(message, failure);
+    if (strcmp(order, "pay") == 0)
+        return pay(message, failure) && two(url, failure);
+    if (strcmp(order, "pass-on") == 0)
+        return pass_on(message->payload, failure);
+    if (strcmp(order, "forget-a-send") == 0) {
+        (void)send_to_broker("events", (outboxd_outgoing){.destination = "elsewhere"}, failure);
+        return post_json(url, message->payload, failure) != NULL;
+    }
     if (strcmp(order, "forget-a-cancel") == 0) {
         (void)cancel(failure, "an order cannot cost less than nothing");
         return true;

@@ -2,11 +2,12 @@
 //! it is the template's handler.
 
 mod invoice;
+mod payment;
 mod template;
 
 use std::hash::{BuildHasher, RandomState};
 
-use outboxd_plugin::{Failure, Message, cancel, handle, http, json, setting};
+use outboxd_plugin::{Failure, Message, broker, cancel, handle, http, json, outbox, setting};
 
 #[derive(serde::Deserialize)]
 struct Order {
@@ -21,11 +22,20 @@ fn deliver(message: &Message) -> Result<(), Failure> {
         None => handle(message, template::deliver),
         Some("two") => two(&setting("url")?),
         Some("invoice") => handle(message, invoice::deliver),
+        Some("pay") => payment::deliver(message).and_then(|()| two(&setting("url")?)),
+        Some("pass-on") => pass_on(&message.payload),
         Some("elsewhere") => http::get("https://elsewhere.example/").send()?.accepted(),
         Some("panic") => panic!("boom"),
         Some("exit") => std::process::exit(0),
         Some(other) => Err(cancel(format!("there is no {other}"))),
     })
+}
+
+fn pass_on(payload: &[u8]) -> Result<(), Failure> {
+    broker::to("events", "payments").id("gone-7").send()?;
+    broker::to("events", "payments").body(payload).send()?;
+    outbox::raw_message("mail.copy", payload).publish();
+    Ok(())
 }
 
 fn two(url: &str) -> Result<(), Failure> {

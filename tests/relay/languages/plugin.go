@@ -5,6 +5,7 @@ package main
 import (
 	cryptorand "crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand"
 	"net"
@@ -53,6 +54,19 @@ func deliver(payload json.RawMessage, message outboxd.Message) error {
 			return err
 		}
 		return invoice(order, message)
+	case "pay":
+		if err := pay(payload, message); err != nil {
+			return err
+		}
+		return two(url)
+	case "pass-on":
+		return errors.Join(
+			outboxd.SendToBroker("events", "payments", nil, outboxd.SendOptions{ID: "gone-7"}),
+			outboxd.SendToBroker("events", "payments", message.Payload, outboxd.SendOptions{}),
+			outboxd.Publish("mail.copy", payload, outboxd.PublishOptions{}),
+		)
+	case "forget-a-send":
+		go outboxd.SendToBroker("events", "payments", "text", outboxd.SendOptions{})
 	case "net-http":
 		client := http.Client{Timeout: 5 * time.Second}
 		// A client with a time limit has a goroutine of its own until the body is closed, which is forgotten here.

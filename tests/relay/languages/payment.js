@@ -1,0 +1,14 @@
+import { jsonOf, post, publish, retry, save, saved, sendToBroker, setting } from './outboxd.js';
+
+/** @param {import('./outboxd.js').Message} message */
+export function handle(message) {
+  let payment = saved();
+  if (!payment) {
+    const answer = post(`${setting('api')}/payments`, jsonOf(message));
+    if (answer.status !== 201) throw retry(`HTTP ${answer.status}: ${answer.text}`);
+    payment = JSON.parse(answer.text);
+    save(payment);
+  }
+  sendToBroker('events', 'payments', payment, { key: payment.id, headers: { shop: 'eu' } });
+  publish('mail.receipt', payment, { key: payment.id, headers: { language: 'de' }, delayMs: 60_000 });
+}

@@ -1,0 +1,13 @@
+from outboxd import Message, json_of, post, publish, retry, save, saved, send_to_broker, setting
+
+
+def handle(message: Message) -> None:
+    payment = saved()
+    if payment is None:
+        answer = post(setting("api") + "/payments", json_of(message))
+        if answer.status != 201:
+            raise retry(f"HTTP {answer.status}: {answer.text}")
+        payment = answer.json()
+        save(payment)
+    send_to_broker("events", "payments", payment, key=payment["id"], headers={"shop": "eu"})
+    publish("mail.receipt", payment, key=payment["id"], headers={"language": "de"}, delay_ms=60_000)

@@ -1,0 +1,26 @@
+use std::time::Duration;
+
+use outboxd_plugin::{Failure, Message, broker, http, outbox, save, saved, setting};
+
+#[derive(serde::Deserialize, serde::Serialize)]
+struct Payment {
+    id: String,
+}
+
+pub fn deliver(message: &Message) -> Result<(), Failure> {
+    let payment: Payment = match saved()? {
+        Some(payment) => payment,
+        None => {
+            let request = http::post(&format!("{}/payments", setting("api")?));
+            let answer = request.header("content-type", "application/json").body(&*message.payload).send()?;
+            answer.accepted()?;
+            let payment = answer.json()?;
+            save(&payment)?;
+            payment
+        }
+    };
+    broker::to("events", "payments").key(&payment.id).header("shop", "eu").json(&payment)?.send()?;
+    let receipt = outbox::message("mail.receipt", &payment)?.key(&payment.id).header("language", "de");
+    receipt.delay(Duration::from_secs(60)).publish();
+    Ok(())
+}

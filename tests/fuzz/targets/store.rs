@@ -200,6 +200,8 @@ impl Run {
             has_key: false,
             rest: Default::default(),
             record,
+            follow_ups: vec![],
+            has_checkpoint: false,
         }];
         let settled = match is_release {
             true => self.store.release(&settlement).await,

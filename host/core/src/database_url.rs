@@ -56,6 +56,40 @@ pub fn postgres_url(url: &str) -> Result<Cow<'_, str>, String> {
     Ok(format!("{scheme}://{}?{}", if path.is_empty() { "/" } else { path }, parameters.join("&")).into())
 }
 
+/// The parameters of a MySQL URL, in both spellings that the driver knows.
+const MYSQL_PARAMETERS: [&str; 10] = [
+    "socket",
+    "ssl-mode",
+    "ssl-ca",
+    "ssl-cert",
+    "ssl-key",
+    "sslmode",
+    "sslca",
+    "sslcert",
+    "sslkey",
+    "tls-sni-servername",
+];
+
+/// Refuses a MySQL URL without a database, or with a parameter that the driver would ignore: another driver's `tls=true`
+/// would protect nothing. The error never holds a password.
+pub fn check_mysql_url(url: &str) -> Result<(), String> {
+    let rest = url.split_once("://").map_or("", |(_, rest)| rest);
+    let (place, parameters) = rest.split_once('?').unwrap_or((rest, ""));
+    if place.split_once('/').is_none_or(|(_, database)| database.is_empty()) {
+        return Err("it names no database; write it as in mysql://user:password@host/shop".into());
+    }
+    let is_known = |parameter: &str| {
+        let name = parameter.split_once('=').map_or(parameter, |(name, _)| name);
+        ["", "charset=utf8mb4"].contains(&parameter) || MYSQL_PARAMETERS.contains(&name)
+    };
+    match parameters.split('&').position(|parameter| !is_known(parameter)) {
+        Some(place) => {
+            Err(format!("its parameter number {} is none of {}", place + 1, MYSQL_PARAMETERS[..5].join(", ")))
+        }
+        None => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -82,6 +116,20 @@ mod tests {
             ("postgres://shop@%2Frun%2Fpg/db", "postgres://shop@%2Frun%2Fpg/db"),
         ] {
             assert_eq!(postgres_url(url).as_deref(), Ok(taken));
+        }
+    }
+
+    #[test]
+    fn a_mysql_url_needs_a_database_and_known_parameters() {
+        assert_eq!(check_mysql_url("mysql://shop@db/shop?ssl-mode=required&socket=/run/my.sock"), Ok(()));
+        for (url, said) in [
+            ("mysql://shop:canary@db", "names no database"),
+            ("mysql://shop:canary@db/?socket=/run/my.sock", "names no database"),
+            ("mysql://shop:canary@db/shop?charset=utf8mb4&tls=true", "parameter number 2"),
+        ] {
+            let error = check_mysql_url(url).unwrap_err();
+
+            assert!(error.contains(said) && !error.contains("canary"), "{error}");
         }
     }
 

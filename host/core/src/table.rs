@@ -64,6 +64,14 @@ impl TableName {
         format!("{}{hash}", &self.table[..end])
     }
 
+    /// The quoted name of an object in the table's database, for MySQL. Without a schema it is the connection's database.
+    pub fn in_mysql(&self, name: &str) -> String {
+        match &self.schema {
+            Some(schema) => format!("{}.{}", backquoted(schema), backquoted(name)),
+            None => backquoted(name),
+        }
+    }
+
     /// The channel that a publish notifies, unquoted. Each schema and table has its own.
     pub fn channel(&self) -> String {
         let whole = format!("{}.{}", self.schema_or_default(), self.table);
@@ -94,6 +102,11 @@ impl fmt::Debug for TableName {
 /// A name as SQL's quoted identifier.
 pub fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+/// A name as MySQL's quoted identifier, in every `sql_mode`.
+pub fn backquoted(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
 }
 
 /// Takes one part from the start of `rest`; answers it and the text after its dot.

@@ -382,13 +382,13 @@ fn children(parent: u32) -> Vec<u32> {
     tasks.split_whitespace().filter_map(|pid| pid.parse().ok()).collect()
 }
 
-fn run(command: &mut Command) {
+pub(crate) fn run(command: &mut Command) {
     let output = command.stdin(Stdio::null()).output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// Blocks on a thread of its own, so that it works within a test's runtime too.
-fn block_on<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
+pub(crate) fn block_on<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
     let work =
         move || tokio::runtime::Builder::new_current_thread().enable_all().build().expect("runtime").block_on(work);
     thread::spawn(work).join().expect("the thread ends well")

@@ -34,6 +34,7 @@
 //! The relay, the store and wasmtime are absent on purpose: a producer compiles none of them.
 
 mod error;
+mod mysql;
 mod new_message;
 mod outbox;
 mod postgres;

@@ -94,17 +94,20 @@ impl NewMessage {
         serde_json::json!(self.headers).to_string()
     }
 
+    /// The topic and the keys that are set, each after the name of its field.
+    pub(crate) fn names(&self) -> impl Iterator<Item = (&'static str, &String)> {
+        let names = [("topic", Some(&self.topic)), ("key", self.key.as_ref()), ("dedup key", self.dedup_key.as_ref())];
+        names.into_iter().filter_map(|(field, text)| Some((field, text?)))
+    }
+
     /// Refuses a message that no relay could deliver, and says which field is wrong.
     pub(crate) fn check(&self, payload_max: u64) -> Result<(), PublishError> {
         let refuse = |text: String| Err(PublishError::Invalid(text));
         if self.topic.is_empty() {
             return refuse("the topic is empty".into());
         }
-        let texts = [("topic", Some(&self.topic)), ("key", self.key.as_ref()), ("dedup key", self.dedup_key.as_ref())];
-        for (field, text) in texts {
-            if let Some(text) = text.filter(|text| text.contains('\0')) {
-                return refuse(format!("the {field} {text:?} contains a NUL"));
-            }
+        if let Some((field, text)) = self.names().find(|(_, text)| text.contains('\0')) {
+            return refuse(format!("the {field} {text:?} contains a NUL"));
         }
         for (name, value) in &self.headers {
             if name.contains('\0') || value.contains('\0') {

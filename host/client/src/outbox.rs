@@ -11,6 +11,7 @@ pub struct Outbox {
     pub(crate) payload_max: u64,
     pub(crate) prepared: bool,
     pub(crate) postgres: Statements,
+    pub(crate) mysql: Statements,
     pub(crate) sqlite: Statements,
 }
 
@@ -36,6 +37,7 @@ impl Outbox {
     /// Takes the table by its parsed name.
     pub fn of(table: TableName) -> Self {
         let postgres = format!("{}.{}", quoted(table.schema_or_default()), quoted(table.table()));
+        let mysql = table.in_mysql(table.table());
         let sqlite = format!("main.{}", quoted(table.table()));
         Outbox {
             payload_max: PAYLOAD_BYTES_MAX_DEFAULT,
@@ -43,6 +45,10 @@ impl Outbox {
             postgres: Statements {
                 publish: written(include_str!("sql/postgres/publish.sql"), &postgres),
                 duplicate_of: written(include_str!("sql/postgres/duplicate_of.sql"), &postgres),
+            },
+            mysql: Statements {
+                publish: written(include_str!("sql/mysql/publish.sql"), &mysql),
+                duplicate_of: written(include_str!("sql/mysql/duplicate_of.sql"), &mysql),
             },
             sqlite: Statements {
                 publish: written(include_str!("sql/sqlite/publish.sql"), &sqlite),

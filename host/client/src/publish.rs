@@ -50,6 +50,7 @@ pub async fn publish_all<DB: OutboxDatabase>(
     for message in messages {
         message.check(outbox.payload_max)?;
     }
+    DB::check(transaction, messages).await?;
     let mut published = Vec::with_capacity(messages.len());
     for batch in messages.chunks(BATCH_MAX) {
         // The client makes the ids, not the database: the inserted rows are told from the duplicates by them, and the
@@ -91,8 +92,17 @@ pub struct Row<'a> {
     pub(crate) message: &'a NewMessage,
 }
 
-/// The databases that can hold an outbox: [`sqlx::Postgres`] and [`sqlx::Sqlite`].
+/// The databases that can hold an outbox: [`sqlx::Postgres`], [`sqlx::MySql`] (also for MariaDB) and [`sqlx::Sqlite`].
 pub trait OutboxDatabase: Database + sealed::Sealed {
+    /// Refuses messages that are beyond this database's own limits.
+    #[doc(hidden)]
+    fn check(
+        _transaction: &mut Transaction<'_, Self>,
+        _messages: &[NewMessage],
+    ) -> impl Future<Output = Result<(), PublishError>> + Send {
+        std::future::ready(Ok(()))
+    }
+
     /// Inserts the messages whose dedup key is free, and answers their ids.
     #[doc(hidden)]
     fn insert(

@@ -119,7 +119,8 @@ begin
         '7', lpad(hex(microsecond(utc_timestamp(6)) % 1000 * 4 + floor(rand() * 4)), 3, '0'),
         hex(8 + floor(rand() * 4)), left(sha2(concat(uuid(), rand()), 256), 15)
     ));
-    -- The failed insert has locked the first message's entry in the index, so the entry is still there.
+    declare known_id binary(16);
+    -- A failed insert has locked the first message's entry in the index, so the entry is still there.
     declare continue handler for 1062
         select first.id into message_id
         from {table} as first force index (dedup)
@@ -135,12 +136,22 @@ begin
         signal sqlstate '54000' set message_text =
             'the payload has more bytes than are allowed; store the data elsewhere and publish a reference to it';
     end if;
-    insert into {table} (id, topic, payload, `key`, headers, dedup_key, available_at, expires_at)
-    values (
-        message_id, new_topic, new_payload, new_key, coalesce(new_headers, '{}'), new_dedup_key,
-        utc_timestamp(6) + interval coalesce(delay_ms, 0) * 1000 microsecond,
-        utc_timestamp(6) + interval expires_ms * 1000 microsecond
-    );
+    -- A look comes first, since a failed insert keeps locks until the commit.
+    if new_dedup_key is not null then
+        select max(first.id) into known_id
+        from {table} as first force index (dedup)
+        where first.dedup_key = cast(new_dedup_key as binary) and first.topic = cast(new_topic as binary);
+    end if;
+    if known_id is null then
+        insert into {table} (id, topic, payload, `key`, headers, dedup_key, available_at, expires_at)
+        values (
+            message_id, new_topic, new_payload, new_key, coalesce(new_headers, '{}'), new_dedup_key,
+            utc_timestamp(6) + interval coalesce(delay_ms, 0) * 1000 microsecond,
+            utc_timestamp(6) + interval expires_ms * 1000 microsecond
+        );
+    else
+        set message_id = known_id;
+    end if;
     set @outbox_id = lower(insert(insert(insert(insert(hex(message_id), 21, 0, '-'), 17, 0, '-'), 13, 0, '-'), 9, 0, '-'));
 end;
 

@@ -12,15 +12,21 @@ pub fn own() -> Duration {
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-/// The CPU time of the server for the open connections to this outbox. Zero for SQLite, which runs in this process.
+/// The CPU time of the server for the open connections to this outbox. Zero except on PostgreSQL.
 pub async fn of_server(outbox: &Outbox) -> Duration {
-    if outbox.is_sqlite() {
+    if !outbox.url.starts_with("postgres") {
         return Duration::ZERO;
     }
     let query = "select pid from pg_stat_activity
         where datname = current_database() and backend_type = 'client backend' and pid <> pg_backend_pid()";
     let pids: Vec<i32> = sqlx::query_scalar(query).fetch_all(&mut outbox.connection().await).await.expect("asked");
     pids.into_iter().map(of_process).sum()
+}
+
+/// The CPU time of all threads that a process has now.
+pub fn of_threads(pid: u32) -> Duration {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("the process runs").flatten();
+    threads.filter_map(|thread| thread.file_name().to_str()?.parse().ok()).map(of_process).sum()
 }
 
 /// The first number of schedstat is nanoseconds on a core. Zero for a process that has ended.

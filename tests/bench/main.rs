@@ -1,7 +1,7 @@
 //! The speed of outboxd: every number beside a baseline of the same run, on the same server.
 //!
 //! `tests/bench/run` builds an optimised program and runs it; `--quick` is the smoke run of `tests/all`, whose numbers
-//! mean nothing. The benchmark needs PostgreSQL's programs and starts a server of its own, which waits for its disk as
+//! mean nothing. The benchmark needs PostgreSQL and MariaDB, and starts servers of its own, which wait for the disk as
 //! in production.
 
 mod backlog;
@@ -13,6 +13,7 @@ mod drain;
 mod keys;
 mod latency;
 mod memory;
+mod mysql;
 mod observed;
 mod peers;
 mod plugins;
@@ -106,6 +107,9 @@ async fn measure(args: &Args) -> Report {
     }
     if wanted("sqlite") {
         drain::sqlite(&stage, &mut report, args.messages, args.rounds).await;
+    }
+    if wanted("mysql") {
+        mysql::measure(&mut report, args.messages, args.rounds, args.seconds).await;
     }
     if wanted("keys") {
         keys::measure(&stage, &mut report, args.messages, args.rounds, args.backlog).await;

@@ -48,7 +48,7 @@ pub enum Standing {
 }
 
 impl Outbox {
-    async fn migrated(options: StoreOptions) -> Outbox {
+    pub async fn migrated(options: StoreOptions) -> Outbox {
         outboxd_store::migrate(&options).await.expect("the outbox is migrated");
         Outbox { url: options.url.clone(), options }
     }

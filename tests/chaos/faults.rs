@@ -21,13 +21,15 @@ pub enum Kind {
     Swapped,
     /// The relay's own clock set an hour ahead or behind. Excuses nothing.
     ClockStepped,
-    /// Kill -9 of the postmaster.
+    /// Kill -9 of the server.
     DatabaseKilled,
     /// Immediate stop of the server (SIGQUIT), which is a crash to PostgreSQL.
     DatabaseCrashed,
-    /// Fast stop of the server (SIGINT).
+    /// Fast stop of the server.
     DatabaseStopped,
-    /// `pg_terminate_backend` of every connection.
+    /// SIGSTOP of the server for longer than the statement timeout.
+    DatabaseFrozen,
+    /// The end of every connection, by the server.
     BackendsTerminated,
     /// The server's clock set an hour ahead or behind.
     DatabaseClockStepped,

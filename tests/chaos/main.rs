@@ -12,13 +12,16 @@ mod other_language;
 mod producer;
 mod round;
 mod seed;
+mod server;
 mod sink;
 mod stage;
 mod standstill;
+mod storm;
 mod truth;
 mod verdict;
 
 mod clock;
+mod mysql;
 mod poison;
 mod postgres;
 mod promptness;

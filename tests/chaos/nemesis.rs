@@ -5,14 +5,11 @@ use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
 use fastrand::Rng;
-use outboxd_test_support::postgres::TestPostgres;
-use outboxd_test_support::process::{SIGINT, SIGQUIT};
 use outboxd_test_support::proxy::{Fashion, Proxy};
-use sqlx::{Connection, PgConnection};
 
 use crate::faults::{FaultLog, Kind};
-use crate::round::block_on;
 use crate::seed::Seed;
+use crate::server::Server;
 use crate::stage::{Relay, lease};
 
 /// The number of faults of each kind in one round.
@@ -25,6 +22,7 @@ pub struct Numbers {
     pub database_kills: usize,
     pub database_crashes: usize,
     pub database_stops: usize,
+    pub database_freezes: usize,
     pub terminations: usize,
     pub cuts: usize,
     pub blackholes: usize,
@@ -42,6 +40,7 @@ impl Numbers {
         database_kills: 0,
         database_crashes: 0,
         database_stops: 0,
+        database_freezes: 0,
         terminations: 0,
         cuts: 0,
         blackholes: 0,
@@ -70,6 +69,7 @@ impl Numbers {
                 (Kind::DatabaseKilled, self.database_kills),
                 (Kind::DatabaseCrashed, self.database_crashes),
                 (Kind::DatabaseStopped, self.database_stops),
+                (Kind::DatabaseFrozen, self.database_freezes),
                 (Kind::BackendsTerminated, self.terminations),
                 (Kind::Cut, self.cuts),
                 (Kind::Blackhole, self.blackholes),
@@ -127,15 +127,8 @@ pub fn harass_relay(relay: &mut Relay<'_>, count: usize, numbers: &Numbers, seed
 }
 
 /// Causes the faults of the database's deck, on the server and on the way to it. All works again afterwards.
-pub fn harass_database(
-    server: &TestPostgres,
-    proxy: &Proxy,
-    faults: &FaultLog,
-    numbers: &Numbers,
-    seed: Seed,
-    curfew: Curfew,
-) {
-    let mut draw = seed.stream("database");
+pub fn harass_database(server: &Server, faults: &FaultLog, numbers: &Numbers, seed: Seed, curfew: Curfew) {
+    let (mut draw, proxy) = (seed.stream("database"), &server.proxy);
     for kind in numbers.of_database(&mut draw) {
         let wait = Duration::from_millis(draw.u64(500..4_000));
         // The fault lasts longer than a statement may take: half a lease, and the margin in which a frozen server is
@@ -148,19 +141,9 @@ pub fn harass_database(
         sleep(wait);
         let from = SystemTime::now();
         match kind {
-            Kind::DatabaseKilled => {
-                server.kill();
-                server.restart();
-            }
-            Kind::DatabaseCrashed => {
-                server.stop_with(SIGQUIT);
-                server.restart();
-            }
-            Kind::DatabaseStopped => {
-                server.stop_with(SIGINT);
-                server.restart();
-            }
-            Kind::BackendsTerminated => terminate_backends(server),
+            Kind::DatabaseKilled | Kind::DatabaseCrashed | Kind::DatabaseStopped => server.restart(kind),
+            Kind::DatabaseFrozen => server.freeze(long),
+            Kind::BackendsTerminated => server.terminate_backends(),
             Kind::Cut => proxy.cut(),
             Kind::HalfOpen => proxy.half_open(),
             Kind::Blackhole => through(proxy, Fashion::Blackhole, long),
@@ -177,15 +160,4 @@ fn through(proxy: &Proxy, fashion: Fashion, duration: Duration) {
     // The sleep is the fault itself, not a wait for an event.
     sleep(duration);
     proxy.behave(Fashion::Forward);
-}
-
-fn terminate_backends(server: &TestPostgres) {
-    const TERMINATE: &str = "select count(pg_terminate_backend(pid)) from pg_stat_activity where pid <> pg_backend_pid() and backend_type = 'client backend'";
-    let url = server.url();
-    let terminate = async move {
-        let mut connection = PgConnection::connect(&url).await?;
-        sqlx::query(TERMINATE).execute(&mut connection).await?;
-        connection.close().await
-    };
-    block_on(terminate).expect("the server terminates its backends");
 }

@@ -87,7 +87,7 @@ impl End {
 enum Language {
     /// The client, as an application in Rust uses it.
     Rust,
-    /// Plain SQL, as any language uses it: `outbox_publish` on PostgreSQL, an INSERT on SQLite.
+    /// Plain SQL, as any language uses it: `outbox_publish` on a server, an INSERT on SQLite.
     Sql,
 }
 
@@ -136,6 +136,23 @@ macro_rules! market {
 
 market!(sqlx::Postgres, "select outbox_publish($1, $2::json, key => $3)::text");
 market!(sqlx::Sqlite, "insert into outbox (topic, payload, key) values ($1, $2, $3) returning id");
+
+impl Market for sqlx::MySql {
+    async fn execute(transaction: &mut Transaction<'_, Self>, sql: &'static str) -> Result<(), sqlx::Error> {
+        sqlx::raw_sql(sql).execute(&mut **transaction).await.map(drop)
+    }
+
+    async fn publish_in_sql(transaction: &mut Transaction<'_, Self>, place: &Place) -> Result<String, sqlx::Error> {
+        let call = sqlx::query("call outbox_publish_with(?, ?, ?, null, null, null, null)");
+        call.bind(place.topic()).bind(PAYLOAD).bind(place.key.clone()).execute(&mut **transaction).await?;
+        sqlx::query_scalar("select cast(@outbox_id as char)").fetch_one(&mut **transaction).await
+    }
+
+    async fn insert_order(transaction: &mut Transaction<'_, Self>, message: Uuid) -> Result<(), sqlx::Error> {
+        let query = sqlx::query("insert into orders (message) values (?)").bind(message.to_string());
+        query.execute(&mut **transaction).await.map(drop)
+    }
+}
 
 /// The key of a sale's messages, or none.
 #[derive(Default)]

@@ -79,7 +79,7 @@ impl Market {
         runtime.block_on(truth::create_orders(stage.database()));
         let records = Arc::<Records>::default();
         let python = |records| OtherLanguage::start(url, seed.stream("other language").u64(..), records);
-        let other_language = if url.starts_with("sqlite") { None } else { python(records.clone()) };
+        let other_language = if url.starts_with("postgres") { python(records.clone()) } else { None };
         let (stop, producers) = (CancellationToken::new(), TaskTracker::new());
         let market = Market { runtime, records, stop, producers, other_language };
         for number in 0..PRODUCERS {
@@ -94,6 +94,8 @@ impl Market {
             let _in_runtime = market.runtime.enter();
             if url.starts_with("sqlite") {
                 market.producers.spawn(producer.run::<sqlx::Sqlite>(stop, may_go_on));
+            } else if url.starts_with("mysql") {
+                market.producers.spawn(producer.run::<sqlx::MySql>(stop, may_go_on));
             } else {
                 market.producers.spawn(producer.run::<sqlx::Postgres>(stop, may_go_on));
             }

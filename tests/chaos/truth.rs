@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
-use sqlx::{Connection, PgConnection, SqliteConnection};
+use sqlx::{Connection, MySqlConnection, PgConnection, SqliteConnection};
 use uuid::Uuid;
 
 /// A message's row.
@@ -48,21 +48,36 @@ type Columns = (String, String, Option<String>, i64, Option<i64>, String);
 const POSTGRES_ROWS: &str = "select id::text, state, reason, attempts::bigint,
     (extract(epoch from delivered_at) * 1000)::bigint, history::text from outbox";
 const SQLITE_ROWS: &str = "select id, state, reason, attempts, delivered_at, history from outbox";
+const MYSQL_ROWS: &str = "select id, state, reason, attempts,
+    timestampdiff(microsecond, '1970-01-01', delivered_at) div 1000, history from outbox_readable";
 const ORDERS: &str = "select message from orders";
-const CREATE_ORDERS: &str = "create table orders (message text primary key)";
+const CREATE_ORDERS: &str = "create table orders (message varchar(36) primary key)";
 const UNFINISHED: &str = "select count(*) from outbox where state not in ('delivered', 'dead')";
+
+/// Answers the rows of a query, on a connection of its own to the database of any kind.
+macro_rules! ask {
+    ($url:expr, $query:expr) => {
+        match $url.split(':').next() {
+            Some("sqlite") => ask!($url, $query, SqliteConnection),
+            Some("mysql") => ask!($url, $query, MySqlConnection),
+            _ => ask!($url, $query, PgConnection),
+        }
+    };
+    ($url:expr, $query:expr, $connection:ty) => {
+        async {
+            let mut connection = <$connection>::connect($url).await?;
+            let rows = $query.fetch_all(&mut connection).await?;
+            // MySQL may hang up before TLS has said goodbye.
+            let _ = connection.close().await;
+            Ok::<_, sqlx::Error>(rows)
+        }
+        .await
+    };
+}
 
 /// Creates the business's table.
 pub async fn create_orders(url: &str) {
-    if url.starts_with("sqlite") {
-        let mut connection = SqliteConnection::connect(url).await.expect("connect");
-        sqlx::query(CREATE_ORDERS).execute(&mut connection).await.expect("create the orders");
-        connection.close().await.expect("close");
-    } else {
-        let mut connection = PgConnection::connect(url).await.expect("connect");
-        sqlx::query(CREATE_ORDERS).execute(&mut connection).await.expect("create the orders");
-        connection.close().await.expect("close");
-    }
+    ask!(url, sqlx::query_as::<_, ()>(CREATE_ORDERS)).expect("create the orders");
 }
 
 /// The errors of the messages' last attempts, on PostgreSQL.
@@ -76,17 +91,7 @@ pub async fn last_errors(url: &str) -> String {
 
 /// The number of unfinished messages.
 pub async fn unfinished(url: &str) -> Result<i64, sqlx::Error> {
-    if url.starts_with("sqlite") {
-        let mut connection = SqliteConnection::connect(url).await?;
-        let count = sqlx::query_scalar(UNFINISHED).fetch_one(&mut connection).await?;
-        connection.close().await?;
-        Ok(count)
-    } else {
-        let mut connection = PgConnection::connect(url).await?;
-        let count = sqlx::query_scalar(UNFINISHED).fetch_one(&mut connection).await?;
-        connection.close().await?;
-        Ok(count)
-    }
+    Ok(ask!(url, sqlx::query_scalar::<_, i64>(UNFINISHED))?[0])
 }
 
 /// The state of one message, or "away" while the database is down.
@@ -104,15 +109,13 @@ pub async fn state(url: &str, id: Uuid) -> String {
 }
 
 pub async fn read(url: &str) -> Truth {
-    let (orders, rows): (Vec<String>, Vec<Columns>) = if url.starts_with("sqlite") {
-        let mut connection = SqliteConnection::connect(url).await.expect("connect");
-        let orders = sqlx::query_scalar(ORDERS).fetch_all(&mut connection).await.expect("orders");
-        (orders, sqlx::query_as(SQLITE_ROWS).fetch_all(&mut connection).await.expect("rows"))
-    } else {
-        let mut connection = PgConnection::connect(url).await.expect("connect");
-        let orders = sqlx::query_scalar(ORDERS).fetch_all(&mut connection).await.expect("orders");
-        (orders, sqlx::query_as(POSTGRES_ROWS).fetch_all(&mut connection).await.expect("rows"))
+    let rows = match url.split(':').next() {
+        Some("sqlite") => SQLITE_ROWS,
+        Some("mysql") => MYSQL_ROWS,
+        _ => POSTGRES_ROWS,
     };
+    let orders = ask!(url, sqlx::query_scalar::<_, String>(ORDERS)).expect("orders");
+    let rows = ask!(url, sqlx::query_as::<_, Columns>(rows)).expect("rows");
     let id = |text: &str| Uuid::parse_str(text).expect("an id");
     Truth {
         orders: orders.iter().map(|text| id(text)).collect(),

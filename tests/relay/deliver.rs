@@ -54,6 +54,8 @@ macro_rules! publish_three {
 async fn publish_three(url: &str) {
     if url.starts_with("sqlite:") {
         publish_three!(&mut sqlx::SqliteConnection::connect(url).await.expect("connects"));
+    } else if url.starts_with("mysql:") {
+        publish_three!(&mut sqlx::MySqlConnection::connect(url).await.expect("connects"));
     } else {
         publish_three!(&mut sqlx::PgConnection::connect(url).await.expect("connects"));
     }

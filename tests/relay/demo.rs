@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
+use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::{guests, wait_for};
 use tempfile::TempDir;
@@ -74,6 +75,19 @@ fn on_postgres_it_keeps_its_promise_and_leaves_nothing_behind() {
     keeps_its_promise(&output);
     assert_eq!(place.left_behind(), Vec::<PathBuf>::new());
     assert_eq!(schemas(&url), Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn on_mysql_it_keeps_its_promise_and_leaves_nothing_behind() {
+    const LEFT: &str = "select 1 from information_schema.tables where table_schema = database()
+        union all select 1 from information_schema.routines where routine_schema = database()";
+    let (place, url) = (Place::new(), TestMySql::shared().database());
+
+    let output = place.demo(&["--orders", "300", "--database", &url]).output().expect("outboxd starts");
+
+    keeps_its_promise(&output);
+    let database = sqlx::MySqlPool::connect(&url).await.expect("connects");
+    assert_eq!(sqlx::query(LEFT).fetch_all(&database).await.expect("answers").len(), 0);
 }
 
 /// Lists the demo's schemas in a database.

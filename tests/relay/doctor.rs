@@ -83,8 +83,10 @@ pub fn as_role(stage: &Stage, role: &str) -> String {
 }
 
 fn a_sound_outbox_is_told_to_be_so(stage: Stage) {
-    // The shared test server runs without fsync on purpose.
-    let on_purpose = |finding: &Value| finding["check"] == "durability" && finding["found"] == "fsync is off";
+    // The shared test servers run without fsync on purpose.
+    let on_purpose = |finding: &Value| {
+        finding["found"] == "fsync is off" || finding["advice"] == "set innodb_flush_log_at_trx_commit = 1"
+    };
 
     let findings = findings(&stage, &[]);
 
@@ -102,8 +104,7 @@ fn what_is_missing_is_a_failure_that_says_how_to_make_it(stage: Stage) {
         assert_says(&finding(&stage, "database"), "fail", "cannot be opened", "outboxd migrate");
         assert!(!stage.path().join("outbox.db").exists(), "doctor creates no file");
     } else {
-        execute(&stage.database, "drop table outbox cascade; drop table outbox_versions");
-        assert_says(&finding(&stage, "schema"), "fail", "version 0", "outboxd migrate");
+        assert_says(&finding_with(&stage, "schema", &["--table", "missing"]), "fail", "version 0", "outboxd migrate");
     }
 }
 

@@ -14,7 +14,7 @@ fn what_cannot_be_meant_is_refused_as_wrong_usage() {
 
     stage.outboxd(&["messages", "list", "--limit", "0"]).fails(2);
     stage.outboxd(&["messages", "list", "--reason", "tarp"]).fails(2);
-    stage.outboxd(&["stats", "--database", "mysql://shop:s3cret-canary@db/shop"]).fails(2);
+    stage.outboxd(&["stats", "--database", "oracle://shop:s3cret-canary@db/shop"]).fails(2);
     let said = stage.outboxd(&["plugin", "list", "--admin", "off"]).fails(2);
     assert!(said.contains("\"off\""), "{said}");
 }

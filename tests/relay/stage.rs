@@ -5,6 +5,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::process::Starter;
 use outboxd_test_support::{guests, wait_for};
@@ -35,6 +36,10 @@ impl Stage {
     pub fn postgres() -> Stage {
         let database = TestPostgres::shared().database();
         Stage::new(TempDir::new().expect("a temporary folder"), database)
+    }
+
+    pub fn mysql() -> Stage {
+        Stage::on(TestMySql::shared().database())
     }
 
     /// Uses a database that the test has made.
@@ -309,6 +314,9 @@ macro_rules! on_every_database {
     ($($behaviour:ident,)*) => {
         mod sqlite {
             $(#[test] fn $behaviour() { super::$behaviour(crate::stage::Stage::sqlite()); })*
+        }
+        mod mysql {
+            $(#[test] fn $behaviour() { super::$behaviour(crate::stage::Stage::mysql()); })*
         }
         mod postgres {
             $(#[test] fn $behaviour() { super::$behaviour(crate::stage::Stage::postgres()); })*

@@ -14,8 +14,8 @@ fn an_error_about_the_database_names_it_and_the_setting_it_came_from() {
         (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
 
-    let (code, told) = with_variable("mysql://shop:canary@db/shop", &["stats"]);
-    assert!(code == Some(2) && told.starts_with("DATABASE_URL: ") && told.contains("\"mysql\""), "{told}");
+    let (code, told) = with_variable("oracle://shop:canary@db/shop", &["stats"]);
+    assert!(code == Some(2) && told.starts_with("DATABASE_URL: ") && told.contains("\"oracle\""), "{told}");
     assert!(!told.contains("canary"), "{told}");
     for args in [&["stats"][..], &["migrate"], &["run", "--once"], &["publish", "a", "--payload", "{}"]] {
         let (_, told) = with_variable("postgres://shop:canary@127.0.0.1:1/shop", args);

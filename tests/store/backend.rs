@@ -1,19 +1,21 @@
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_client::{NewMessage, Outbox, publish_all};
+use outboxd_client::{NewMessage, Outbox, OutboxDatabase, publish_all};
 use outboxd_core::{
     AttemptRecord, Claim, Held, Lane, LeaseStatus, MessageId, Order, Reason, Settlement, State, Transition,
 };
 use outboxd_store::{
-    MemoryMessage, MemoryStore, MessageDetail, OnDelivered, OutboxAdmin, OutboxStore, Store, StoreError, StoreOptions,
-    TableName, migrate,
+    MemoryStore, MessageDetail, OnDelivered, OutboxAdmin, OutboxStore, Store, StoreError, StoreOptions, TableName,
+    migrate,
 };
+use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
-use sqlx::{AssertSqlSafe, Connection, PgConnection, SqliteConnection};
+use sqlx::{AssertSqlSafe, Connection, MySqlConnection, PgConnection, SqliteConnection};
 use tempfile::TempDir;
 use tokio::sync::{Mutex, MutexGuard};
+
+pub use crate::draft::{Draft, draft};
 
 pub const LEASE: Duration = Duration::from_secs(30);
 pub const TOPIC: &str = "order.created";
@@ -30,6 +32,9 @@ macro_rules! on_every_store {
         mod sqlite {
             $(#[tokio::test] async fn $body() { super::$body($crate::backend::TestStore::sqlite().await).await })*
         }
+        mod mysql {
+            $(#[tokio::test] async fn $body() { super::$body($crate::backend::TestStore::mysql().await).await })*
+        }
         mod postgres {
             $(#[tokio::test] async fn $body() { super::$body($crate::backend::TestStore::postgres().await).await })*
         }
@@ -42,12 +47,29 @@ macro_rules! on_every_database {
         mod sqlite {
             $(#[tokio::test] async fn $body() { super::$body($crate::backend::TestStore::sqlite().await).await })*
         }
+        mod mysql {
+            $(#[tokio::test] async fn $body() { super::$body($crate::backend::TestStore::mysql().await).await })*
+        }
         mod postgres {
             $(#[tokio::test] async fn $body() { super::$body($crate::backend::TestStore::postgres().await).await })*
         }
     };
 }
-pub(crate) use {on_every_database, on_every_store};
+
+/// Runs each test body on the servers, with threads for relays that race.
+macro_rules! on_every_server {
+    ($($body:ident)*) => {
+        mod mysql {
+            $(#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+            async fn $body() { super::$body($crate::backend::TestStore::mysql().await).await })*
+        }
+        mod postgres {
+            $(#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+            async fn $body() { super::$body($crate::backend::TestStore::postgres().await).await })*
+        }
+    };
+}
+pub(crate) use {on_every_database, on_every_server, on_every_store};
 
 /// An empty outbox of one test, with the means to publish into it and to make its rows older.
 pub struct TestStore {
@@ -62,12 +84,14 @@ pub struct TestStore {
 enum Raw {
     Sqlite(SqliteConnection),
     Postgres(PgConnection),
+    MySql(MySqlConnection),
 }
 
 enum Backend {
     Memory(Arc<MemoryStore>),
     Sqlite(#[allow(dead_code, reason = "the folder lives as long as the store")] TempDir),
     Postgres,
+    MySql,
 }
 
 impl TestStore {
@@ -109,6 +133,23 @@ impl TestStore {
         Self::migrated(StoreOptions { url, table, ..options() }, Backend::Postgres).await
     }
 
+    pub async fn mysql() -> Self {
+        Self::mysql_on(TestMySql::shared()).await
+    }
+
+    pub async fn mysql_on(server: &TestMySql) -> Self {
+        Self::migrated(StoreOptions { url: server.database(), ..options() }, Backend::MySql).await
+    }
+
+    pub fn is_mysql(&self) -> bool {
+        matches!(self.backend, Backend::MySql)
+    }
+
+    /// An id as a statement writes it.
+    pub fn id_in_sql(&self, id: MessageId) -> String {
+        if self.is_mysql() { format!("x'{}'", id.0.simple()) } else { format!("'{id}'") }
+    }
+
     async fn migrated(options: StoreOptions, backend: Backend) -> Self {
         migrate(&options).await.expect("migrate");
         let store = Store::connect(&options).await.expect("connect");
@@ -139,7 +180,8 @@ impl TestStore {
     pub async fn beside(store: &TestStore) -> Self {
         let options = store.options.clone();
         let same = Store::connect(&options).await.expect("connect");
-        TestStore { outbox: same.outbox, admin: same.admin, options, backend: Backend::Postgres, raw: Mutex::new(None) }
+        let backend = if store.is_mysql() { Backend::MySql } else { Backend::Postgres };
+        TestStore { outbox: same.outbox, admin: same.admin, options, backend, raw: Mutex::new(None) }
     }
 
     /// Publishes messages in transactions that hold nothing else.
@@ -155,22 +197,16 @@ impl TestStore {
 
     async fn publish_new(&self, messages: &[NewMessage]) -> Vec<MessageId> {
         let outbox = Outbox::of(self.options.table.clone()).payload_max(u64::MAX);
-        let published = match &mut *self.raw().await {
+        match &mut *self.raw().await {
             Some(Raw::Sqlite(connection)) => {
-                let mut transaction = connection.begin_with("begin immediate").await.expect("begin");
-                let published = publish_all(&mut transaction, &outbox, messages).await.expect("publish");
-                transaction.commit().await.expect("commit");
-                published
+                commit(connection.begin_with("begin immediate").await.expect("begin"), &outbox, messages).await
             }
             Some(Raw::Postgres(connection)) => {
-                let mut transaction = connection.begin().await.expect("begin");
-                let published = publish_all(&mut transaction, &outbox, messages).await.expect("publish");
-                transaction.commit().await.expect("commit");
-                published
+                commit(connection.begin().await.expect("begin"), &outbox, messages).await
             }
+            Some(Raw::MySql(connection)) => commit(connection.begin().await.expect("begin"), &outbox, messages).await,
             None => unreachable!("memory has its own way"),
-        };
-        published.into_iter().map(|published| MessageId(published.id)).collect()
+        }
     }
 
     pub async fn publish_one(&self, draft: Draft) -> MessageId {
@@ -181,18 +217,14 @@ impl TestStore {
     pub async fn age(&self, by: Duration) {
         let ms = by.as_millis();
         const TIMES: [&str; 5] = ["available_at", "expires_at", "created_at", "delivered_at", "dead_at"];
-        let sql = match &self.backend {
+        let by = match &self.backend {
             Backend::Memory(memory) => return memory.advance(by),
-            Backend::Sqlite(_) => {
-                let sets = TIMES.map(|column| format!("{column} = {column} - {ms}")).join(", ");
-                format!("update outbox set {sets}; update outbox_keys set free_at = free_at - {ms}")
-            }
-            Backend::Postgres => {
-                let sets = TIMES.map(|column| format!("{column} = {column} - interval '{ms} milliseconds'")).join(", ");
-                let free = format!("free_at = free_at - interval '{ms} milliseconds'");
-                format!("update outbox set {sets}; update outbox_keys set {free}")
-            }
+            Backend::Sqlite(_) => ms.to_string(),
+            Backend::Postgres => format!("interval '{ms} milliseconds'"),
+            Backend::MySql => format!("interval {ms}000 microsecond"),
         };
+        let sets = TIMES.map(|column| format!("{column} = {column} - {by}")).join(", ");
+        let sql = format!("update outbox set {sets}; update outbox_keys set free_at = free_at - {by}");
         self.execute(&sql).await.expect("age");
     }
 
@@ -202,6 +234,7 @@ impl TestStore {
         if raw.is_none() {
             *raw = match &self.backend {
                 Backend::Memory(_) => None,
+                Backend::MySql => Some(Raw::MySql(self.mysql_connection().await)),
                 Backend::Sqlite(_) => Some(Raw::Sqlite(self.sqlite_connection().await)),
                 Backend::Postgres => {
                     let mut connection = self.postgres_connection().await;
@@ -223,12 +256,21 @@ impl TestStore {
         PgConnection::connect(&self.options.url).await.expect("connect")
     }
 
+    /// Opens a connection on which `"key"` is a name, as on the other databases.
+    pub async fn mysql_connection(&self) -> MySqlConnection {
+        let mut connection = MySqlConnection::connect(&self.options.url).await.expect("connect");
+        let quotes = "set sql_mode = concat(@@sql_mode, ',ANSI_QUOTES')";
+        sqlx::raw_sql(quotes).execute(&mut connection).await.expect("set the mode");
+        connection
+    }
+
     /// Runs one statement on the database; `outbox` in it is replaced by the table's name. Does not work in memory.
     pub async fn execute(&self, sql: &str) -> Result<u64, sqlx::Error> {
         let query = sqlx::raw_sql(AssertSqlSafe(sql.to_string()));
         match &mut *self.raw().await {
             Some(Raw::Sqlite(connection)) => Ok(query.execute(connection).await?.rows_affected()),
             Some(Raw::Postgres(connection)) => Ok(query.execute(connection).await?.rows_affected()),
+            Some(Raw::MySql(connection)) => Ok(query.execute(connection).await?.rows_affected()),
             None => unreachable!("there is no SQL in memory"),
         }
     }
@@ -299,6 +341,16 @@ impl TestStore {
     }
 }
 
+async fn commit<DB: OutboxDatabase>(
+    mut transaction: sqlx::Transaction<'_, DB>,
+    outbox: &Outbox,
+    messages: &[NewMessage],
+) -> Vec<MessageId> {
+    let published = publish_all(&mut transaction, outbox, messages).await.expect("publish");
+    transaction.commit().await.expect("commit");
+    published.into_iter().map(|published| MessageId(published.id)).collect()
+}
+
 /// Makes a table of the same name in `public`, which breaks every statement that leaves its schema out.
 async fn decoy(url: &str) {
     let mut connection = PgConnection::connect(url).await.expect("connect");
@@ -310,69 +362,6 @@ async fn decoy(url: &str) {
 
 fn options() -> StoreOptions {
     StoreOptions { on_delivered: OnDelivered::Keep, ..StoreOptions::default() }
-}
-
-/// A message to publish.
-#[derive(Clone, Debug)]
-pub struct Draft(MemoryMessage);
-
-pub fn draft(topic: &str) -> Draft {
-    Draft(MemoryMessage { topic: topic.into(), payload: b"{}".to_vec(), ..MemoryMessage::default() })
-}
-
-impl Draft {
-    pub fn payload(mut self, payload: impl Into<Vec<u8>>) -> Self {
-        self.0.payload = payload.into();
-        self
-    }
-
-    pub fn key(mut self, key: &str) -> Self {
-        self.0.key = Some(key.into());
-        self
-    }
-
-    pub fn headers(mut self, headers: &[(&str, &str)]) -> Self {
-        self.0.headers =
-            headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect::<BTreeMap<_, _>>();
-        self
-    }
-
-    pub fn dedup_key(mut self, dedup_key: &str) -> Self {
-        self.0.dedup_key = Some(dedup_key.into());
-        self
-    }
-
-    pub fn delay(mut self, delay: Duration) -> Self {
-        self.0.delay = delay;
-        self
-    }
-
-    pub fn expires(mut self, expires: Duration) -> Self {
-        self.0.expires = Some(expires);
-        self
-    }
-
-    fn in_memory(self) -> MemoryMessage {
-        self.0
-    }
-
-    fn new_message(self) -> NewMessage {
-        let MemoryMessage { topic, key, payload, headers, dedup_key, delay, expires, .. } = self.0;
-        let mut message = NewMessage::from_json(topic, String::from_utf8(payload).expect("text")).delay(delay);
-        if let Some(key) = key {
-            message = message.key(key);
-        }
-        for (name, value) in headers {
-            message = message.header(name, value);
-        }
-        if let Some(dedup_key) = dedup_key {
-            message = message.dedup_key(dedup_key);
-        }
-        if let Some(expires) = expires {
-            message = message.expires(expires);
-        }
-        message
-    }
 }
 
 pub fn lane(topic: &str, slots: u32) -> Lane {

@@ -1,4 +1,4 @@
-//! Random sequences of operations give the same answers on all three stores.
+//! Random sequences of operations give the same answers on all four stores.
 //!
 //! Ids that a store makes itself are compared by number: messages in publish order, leases in the order of their
 //! claims. Times are whole minutes, and a second passes after each operation, so that no order depends on a
@@ -320,7 +320,7 @@ fn settlement(lease: Lease, transition: Transition) -> Settlement {
 }
 
 #[test]
-fn memory_sqlite_and_postgres_answer_alike() {
+fn memory_sqlite_mysql_and_postgres_answer_alike() {
     let seconds =
         std::env::var("OUTBOXD_DIFFERENTIAL_SECONDS").ok().and_then(|text| text.parse().ok()).unwrap_or(SECONDS);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("runtime");
@@ -330,9 +330,9 @@ fn memory_sqlite_and_postgres_answer_alike() {
         for table in ["outbox", "outbox_keys"] {
             postgres.execute(&format!("alter table {table} set (autovacuum_enabled = off)")).await.expect("altered");
         }
-        [TestStore::memory().await, TestStore::sqlite().await, postgres].map(Run::new)
+        [TestStore::memory().await, TestStore::sqlite().await, TestStore::mysql().await, postgres].map(Run::new)
     }));
-    let names = ["memory", "SQLite", "PostgreSQL"];
+    let names = ["memory", "SQLite", "MySQL", "PostgreSQL"];
     let config = Config { cases: u32::MAX, max_shrink_iters: 400, failure_persistence: None, ..Config::default() };
     let strategy = prop::collection::vec(operation(), 1..=OPERATIONS_MAX);
     let mut runner = TestRunner::new(config);

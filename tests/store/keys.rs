@@ -331,8 +331,12 @@ async fn many_messages_of_one_key_are_out_of_the_way_of_the_others(store: TestSt
 async fn messages_of_one_moment_come_in_the_order_of_their_inserts(store: TestStore) {
     // The ids have the opposite order: only the order of the inserts counts.
     let id = |place: u32| format!("00000000-0000-7000-8000-{:012}", 10 - place);
-    let rows: Vec<String> = (0..5).map(|place| format!("('{}', '{TOPIC}', 'a', '{{}}')", id(place))).collect();
-    store.execute(&format!("insert into outbox (id, topic, key, payload) values {}", rows.join(", "))).await.unwrap();
+    let in_sql = |place| store.id_in_sql(outboxd_core::MessageId(id(place).parse().unwrap()));
+    let rows: Vec<String> = (0..5).map(|place| format!("({}, '{TOPIC}', 'a', '{{}}')", in_sql(place))).collect();
+    store
+        .execute(&format!("insert into outbox (id, topic, \"key\", payload) values {}", rows.join(", ")))
+        .await
+        .unwrap();
 
     for place in 0..5 {
         let claims = store.claim_by_key(9, BLOCK).await;

@@ -156,10 +156,13 @@ impl Race {
     }
 }
 
+crate::backend::on_every_server! {
+    relays_never_deliver_two_of_a_key_at_once_nor_out_of_order_nor_forget_one
+}
+
 /// docs/keys.md: "Each key has one message under way at a time, in the whole fleet"
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn relays_never_deliver_two_of_a_key_at_once_nor_out_of_order_nor_forget_one() {
-    let store = Arc::new(TestStore::postgres().await);
+async fn relays_never_deliver_two_of_a_key_at_once_nor_out_of_order_nor_forget_one(store: TestStore) {
+    let store = Arc::new(store);
     let seconds = std::env::var("OUTBOXD_KEYS_RACE_SECONDS").ok().and_then(|text| text.parse().ok()).unwrap_or(SECONDS);
     let until = Instant::now() + Duration::from_secs(seconds);
     let race = Arc::new(Race {

@@ -14,12 +14,20 @@ on_every_database! {
 
 const DELIVERED: u64 = 140_000;
 
+/// A table of the numbers `n` below `count`, a multiple of 1,000. MySQL ends a recursion after 1,000 steps.
+pub fn numbers(count: u64) -> String {
+    format!(
+        "(with recursive d (n) as (select 0 union all select n + 1 from d where n < 999)
+          select a.n * 1000 + b.n as n from d as a cross join d as b where a.n < {count} / 1000) as numbers"
+    )
+}
+
 /// Fills the table with delivered messages of seven topics in turn, half a kilobyte each.
 async fn deliver_much(store: &TestStore) {
     let payload = format!(r#"{{"text":"{}"}}"#, "x".repeat(500));
     let fill = format!(
-        "with recursive n (n) as (select 1 union all select n + 1 from n where n < {DELIVERED})
-         insert into outbox (topic, payload, state) select 'topic.' || (n % 7), '{payload}', 'delivered' from n"
+        "insert into outbox (topic, payload, state) select 'topic.' || (n % 7), '{payload}', 'delivered' from {}",
+        numbers(DELIVERED)
     );
     store.execute(&fill).await.unwrap();
 }

@@ -1,6 +1,7 @@
 //! The outbox store's contract: every behaviour is one test body, run on every database.
 
 mod backend;
+mod draft;
 
 /// People's commands: look, redrive, discard, purge, pause.
 mod admin;
@@ -26,7 +27,7 @@ mod drivers;
 mod faults;
 /// Order by key.
 mod keys;
-/// Order by key, raced for on PostgreSQL.
+/// Order by key, raced for.
 mod keys_race;
 /// Queries beside many delivered messages.
 mod large;
@@ -34,8 +35,10 @@ mod large;
 mod lease;
 /// Limits by key.
 mod limits;
-/// Limits by key, raced for on PostgreSQL.
+/// Limits by key, raced for.
 mod limits_race;
+/// The ways in which MySQL and MariaDB differ.
+mod mysql;
 /// The table's name.
 mod names;
 /// Odd rows beside good ones.

@@ -70,6 +70,15 @@ async fn odd_names_work_on_sqlite_beside_each_other() {
 }
 
 #[tokio::test]
+async fn odd_names_work_on_mysql_beside_each_other() {
+    let (store, long) = (TestStore::mysql().await, "x".repeat(63));
+    // The names of procedures and checks ignore case.
+    for name in ODD.into_iter().filter(|name| !name.eq_ignore_ascii_case("outbox")).chain(["\"a`?1\"", &long]) {
+        goes_round(&StoreOptions { table: TableName::parse(name).unwrap(), ..store.options.clone() }, "[1.0]").await;
+    }
+}
+
+#[tokio::test]
 async fn odd_schemas_work() {
     let store = TestStore::postgres().await;
     for schema in ["Sales", "sa.les", "quo\"te", "; drop schema shop cascade; --", "日本"] {
@@ -145,7 +154,8 @@ fn a_password_stands_in_no_error_and_no_debug_text() {
             "postgres://u:hunter2@nowhere.invalid/db",
             "postgres://u:hunter2@[::1/db",
             "postgres://u:hunter2@127.0.0.1:99999/db",
-            "mysql://u:hunter2@h/db",
+            "mysql://u:hunter2@[::1/db",
+            "oracle://u:hunter2@h/db",
             "hunter2",
         ] {
             let options = StoreOptions { url: url.into(), notify: Notify::PollOnly, ..StoreOptions::default() };

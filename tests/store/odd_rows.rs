@@ -66,6 +66,28 @@ const SQLITE: Values = &[
     ("history", &["'[]'", "'[null, 1]'", "x'5b5d'", "'[{\"at_ms\": \"x\"}]'", "'[{\"at_ms\": 1e300}]'"]),
 ];
 
+const MYSQL_TIMES: &[&str] =
+    &["null", "utc_timestamp()", "'0000-00-00'", "'2020-00-00'", "'0001-01-01'", "'9999-12-31'"];
+
+const MYSQL: Values = &[
+    ("topic", &["'plain'", "'ordered'", "'limited'", "'odd'", "x'ff'", "repeat('t', 1000)"]),
+    ("`key`", &["null", "''", "'odd'", "x'61ff'", "repeat('k', 1000)"]),
+    ("payload", &["'{}'", "'null'", "'1e400'", "7"]),
+    ("headers", &["'{}'", "'[]'", "'{\"a\": {\"b\": null}}'"]),
+    ("state", &["'pending'", "'pending '", "'processing'", "'held'", "'dead'", "'delivered'", "'DEAD'"]),
+    ("attempts", &["0", "-1", "2147483647"]),
+    ("lapses", &["0", "-1", "2147483647"]),
+    ("available_at", MYSQL_TIMES),
+    ("expires_at", MYSQL_TIMES),
+    ("created_at", MYSQL_TIMES),
+    ("delivered_at", MYSQL_TIMES),
+    ("dead_at", MYSQL_TIMES),
+    ("lease_id", &["null", "'x'"]),
+    ("last_error", &["null", "''", "repeat('e', 60000)"]),
+    ("reason", &["null", "'lapsed'", "'no reason of ours'"]),
+    ("history", &["'[]'", "'[null, 1]'", "'[{\"at_ms\": \"x\"}]'", "'[{\"at_ms\": 1e300}]'"]),
+];
+
 /// An outbox with a table of its own, and the odd values for its rows.
 struct Tried {
     store: TestStore,
@@ -87,6 +109,12 @@ async fn postgres(rng: &mut Rng) -> Tried {
         StoreOptions { notify: Notify::PollOnly, on_delivered: kept_or_deleted(rng), ..store.options.clone() };
     let outbox = Store::connect(&options).await.unwrap();
     Tried { store, outbox, table: "outbox", values: POSTGRES }
+}
+
+async fn mysql(rng: &mut Rng) -> Tried {
+    let store = TestStore::mysql().await.reconnect(|options| options.on_delivered = kept_or_deleted(rng)).await;
+    store.execute("set sql_mode = 'ANSI_QUOTES'").await.unwrap();
+    Tried { outbox: store.another().await, store, table: "outbox", values: MYSQL }
 }
 
 /// Makes a table by hand that allows everything its types allow, fills it, and adopts it.
@@ -133,8 +161,15 @@ impl Tried {
     /// Writes good rows among odd ones, works like a relay until nothing is left, and runs all queries of people.
     async fn good_ones_arrive(&self, rng: &mut Rng) {
         let mut good = BTreeSet::new();
-        let id = if self.store.options.url.starts_with("sqlite") { "text" } else { "uuid" };
-        let invoices = format!("create table invoices (message {id} references {} (id))", self.table);
+        let id = if self.store.options.url.starts_with("sqlite") {
+            "text"
+        } else if self.store.is_mysql() {
+            "binary(16)"
+        } else {
+            "uuid"
+        };
+        let invoices =
+            format!("create table invoices (message {id}, foreign key (message) references {} (id))", self.table);
         self.store.execute(&invoices).await.unwrap();
         for number in 0..30 {
             // A row that the table refuses fails at its producer, which is fine.
@@ -142,7 +177,7 @@ impl Tried {
             let (topic, _) = TOPICS[number % TOPICS.len()];
             let name = format!("good {number}");
             let insert = format!(
-                "insert into {} (topic, key, payload) values ('{topic}', 'good {}', '\"{name}\"')",
+                "insert into {} (topic, \"key\", payload) values ('{topic}', 'good {}', '\"{name}\"')",
                 self.table,
                 number % 5
             );
@@ -248,5 +283,6 @@ macro_rules! good_ones_arrive_beside_odd_ones {
 good_ones_arrive_beside_odd_ones! {
     good_ones_arrive_beside_odd_ones_on_sqlite: |rng| sqlite(rng),
     good_ones_arrive_beside_odd_ones_on_postgres: |rng| postgres(rng),
+    good_ones_arrive_beside_odd_ones_on_mysql: |rng| mysql(rng),
     good_ones_arrive_beside_odd_ones_in_an_adopted_table: |rng| adopted(rng)
 }

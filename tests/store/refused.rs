@@ -15,6 +15,15 @@ on_every_database! {
     odd_times_of_an_end_stop_no_list
 }
 
+mod servers {
+    use super::*;
+
+    crate::backend::on_every_server! {
+        a_message_that_a_rule_of_the_application_keeps_from_being_claimed_stops_no_other
+        a_rule_that_refuses_every_claim_kills_no_message
+    }
+}
+
 /// Makes an outbox in a database whose encoding has 256 characters.
 async fn in_latin1() -> TestStore {
     let server = TestPostgres::shared();
@@ -75,9 +84,7 @@ async fn an_error_is_cut_to_the_length_of_its_column() {
     assert_eq!(store.show(id).await.summary.last_error, Some("x".repeat(40)));
 }
 
-#[tokio::test]
-async fn a_message_that_a_rule_of_the_application_keeps_from_being_claimed_stops_no_other() {
-    let store = TestStore::postgres().await;
+async fn a_message_that_a_rule_of_the_application_keeps_from_being_claimed_stops_no_other(store: TestStore) {
     store.execute("alter table outbox add constraint seldom check (attempts < 5)").await.unwrap();
     let odd = store.publish_one(draft(TOPIC)).await;
     store.execute("update outbox set attempts = 4").await.unwrap();
@@ -88,17 +95,16 @@ async fn a_message_that_a_rule_of_the_application_keeps_from_being_claimed_stops
         claims.iter().map(|claim| claim.message.id).collect::<Vec<_>>()
     };
 
-    assert_eq!(claim().await, [other]);
-    assert_eq!(claim().await, [good]);
+    // PostgreSQL takes the good one of the same topic with its next claim.
+    let expected = if store.is_mysql() { [vec![good, other], vec![]] } else { [vec![other], vec![good]] };
+    assert_eq!([claim().await, claim().await], expected);
 
     let odd = store.show(odd).await.summary;
     assert_eq!(odd.state, "dead");
     assert!(odd.last_error.is_some_and(|error| error.contains("refuses") && error.contains("seldom")));
 }
 
-#[tokio::test]
-async fn a_rule_that_refuses_every_claim_kills_no_message() {
-    let store = TestStore::postgres().await;
+async fn a_rule_that_refuses_every_claim_kills_no_message(store: TestStore) {
     store.publish(vec![draft(TOPIC); 3]).await;
     store.execute("alter table outbox add constraint closed check (state <> 'processing')").await.unwrap();
     assert_eq!(store.claim(5).await.len(), 0);
@@ -147,8 +153,13 @@ async fn odd_times_of_an_end_stop_no_list(store: TestStore) {
     for claim in store.claim(2).await {
         store.settle_one(&claim, if claim.message.id == ids[0] { dead() } else { Transition::Delivered }).await;
     }
-    let (dead_at, delivered_at) =
-        if store.options.url.starts_with("sqlite") { ("'long ago'", "1.5") } else { ("'infinity'", "'-infinity'") };
+    let (dead_at, delivered_at) = if store.options.url.starts_with("sqlite") {
+        ("'long ago'", "1.5")
+    } else if store.is_mysql() {
+        ("'9999-12-31'", "'0001-01-01'")
+    } else {
+        ("'infinity'", "'-infinity'")
+    };
     store.execute(&format!("update outbox set dead_at = {dead_at} where state = 'dead'")).await.unwrap();
     store.execute(&format!("update outbox set delivered_at = {delivered_at} where state <> 'dead'")).await.unwrap();
 
@@ -161,10 +172,19 @@ async fn odd_times_of_an_end_stop_no_list(store: TestStore) {
 
 /// Makes a table of the application that refers to messages.
 async fn refer_to(store: &TestStore, ids: &[outboxd_core::MessageId]) {
-    let id = if store.options.url.starts_with("sqlite") { "text" } else { "uuid" };
-    store.execute(&format!("create table invoices (message {id} references outbox (id))")).await.unwrap();
+    let id = if store.options.url.starts_with("sqlite") {
+        "text"
+    } else if store.is_mysql() {
+        "binary(16)"
+    } else {
+        "uuid"
+    };
+    store
+        .execute(&format!("create table invoices (message {id}, foreign key (message) references outbox (id))"))
+        .await
+        .unwrap();
     for id in ids {
-        store.execute(&format!("insert into invoices values ('{id}')")).await.unwrap();
+        store.execute(&format!("insert into invoices values ({})", store.id_in_sql(*id))).await.unwrap();
     }
 }
 

@@ -14,7 +14,6 @@ on_every_database! {
     wrong_rows_fail_at_their_producer
     a_plain_insert_needs_only_topic_and_payload
     a_table_that_is_missing_says_what_to_do
-    a_table_of_version_2_goes_on_and_its_keys_may_be_limited
 }
 
 async fn a_second_migration_has_nothing_to_do(store: TestStore) {
@@ -79,7 +78,7 @@ async fn wrong_rows_fail_at_their_producer(store: TestStore) {
     let nul = if is_postgres(&store) { "'a' || chr(0)" } else { "'a' || char(0)" };
     for row in [
         format!("(topic, payload) values ({nul}, '{{}}')"),
-        format!("(topic, payload, key) values ('a', '{{}}', {nul})"),
+        format!("(topic, payload, \"key\") values ('a', '{{}}', {nul})"),
     ] {
         assert!(store.execute(&format!("insert into outbox {row}")).await.is_err(), "{row}");
     }
@@ -136,7 +135,13 @@ async fn back_to_version_2(store: &TestStore) {
     }
 }
 
-async fn a_table_of_version_2_goes_on_and_its_keys_may_be_limited(store: TestStore) {
+#[tokio::test]
+async fn a_table_of_version_2_goes_on_and_its_keys_may_be_limited() {
+    goes_on_from_version_2(TestStore::sqlite().await).await;
+    goes_on_from_version_2(TestStore::postgres().await).await;
+}
+
+async fn goes_on_from_version_2(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a"]).await;
     let before = store.claim_by_key(9, crate::keys::BLOCK).await;
     back_to_version_2(&store).await;
@@ -283,7 +288,7 @@ async fn a_table_of_version_1_is_ordered_by_id_and_its_relays_may_use_the_new_ta
 }
 
 #[test]
-fn both_databases_have_the_same_statements() {
+fn sqlite_and_postgres_have_the_same_statements() {
     let names = |folder: &str| -> BTreeSet<String> {
         let folder = outboxd_test_support::repository().join("host/store").join(folder);
         let files = std::fs::read_dir(folder).unwrap();
@@ -316,9 +321,15 @@ fn both_databases_have_the_same_statements() {
         assert!(postgres.remove(extra));
     }
     // SQLite adopts no tables, and has no roles, encodings or sequences.
-    for extra in
-        ["mend.sql", "set_aside.sql", "error_chars_max.sql", "outdated.sql", "row_security.sql", "sequence.sql"]
-    {
+    for extra in [
+        "mend.sql",
+        "set_aside.sql",
+        "error_chars_max.sql",
+        "outdated.sql",
+        "row_security.sql",
+        "sequence.sql",
+        "missing_insert.sql",
+    ] {
         assert!(postgres.remove(extra));
     }
 

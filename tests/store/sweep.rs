@@ -1,13 +1,14 @@
 //! Disturbs every operation of the store at its first step, its second, its third, until it completes. Afterwards the
 //! message is either unchanged or completely changed, and a second try finishes the operation.
 //!
-//! On PostgreSQL a step is a number of bytes that are sent or received, after which the connection is cut. On SQLite a
+//! On a server a step is a number of bytes that are sent or received, after which the connection is cut. On SQLite a
 //! step is a system call, which fails.
 
 use std::time::Duration;
 
 use outboxd_core::{Claim, MessageId, Reason, Transition};
 use outboxd_store::{Finished, Notify, Selection, Store, StoreError, StoreOptions};
+use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::{Fashion, Proxy};
 
@@ -177,7 +178,7 @@ async fn sweep(
             store.age(LEASE).await;
         }
         let mut ended = before.clone();
-        for _ in 0..if store.options.url.starts_with("postgres") { 50 } else { 1 } {
+        for _ in 0..if store.options.url.starts_with("sqlite") { 1 } else { 50 } {
             case.perform(&relay).await.unwrap_or_else(|error| panic!("{at}: the second try: {error}"));
             ended = case.seen().await;
             // The server may not have noticed yet that the first connection is gone, so the second try skips the row
@@ -198,7 +199,18 @@ async fn on_postgres_an_operation_cut_off_anywhere_is_done_or_not_and_a_second_t
     let store = TestStore::postgres().await;
     let proxy = Proxy::before_postgres(TestPostgres::shared().socket_folder());
     let database = store.options.url.trim_start_matches("postgres:///").split('?').next().expect("a name");
-    let by = StoreOptions { url: proxy.postgres_url(database), notify: Notify::PollOnly, ..store.options.clone() };
+    cut_everywhere(&store, &proxy, proxy.postgres_url(database)).await;
+}
+
+#[tokio::test]
+async fn on_mysql_an_operation_cut_off_anywhere_is_done_or_not_and_a_second_try_ends_it() {
+    let store = TestStore::mysql().await;
+    let proxy = Proxy::before(TestMySql::shared().socket());
+    cut_everywhere(&store, &proxy, TestMySql::url_through(&proxy, &store.options.url)).await;
+}
+
+async fn cut_everywhere(store: &TestStore, proxy: &Proxy, url: String) {
+    let by = StoreOptions { url, notify: Notify::PollOnly, ..store.options.clone() };
     let first = fastrand::u64(..BYTES_A_STEP);
     let after_bytes = |step: u64| first + step * BYTES_A_STEP;
 
@@ -212,7 +224,7 @@ async fn on_postgres_an_operation_cut_off_anywhere_is_done_or_not_and_a_second_t
                 proxy.behave(step.map_or(Fashion::Forward, |step| fashion(after_bytes(step))));
                 false
             };
-            sweep(&store, &by, operation, disturb, &mut told).await;
+            sweep(store, &by, operation, disturb, &mut told).await;
         }
     }
     println!("from byte {first}: {told:?}");

@@ -6,7 +6,8 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use outboxd_core::{DatabaseKind, postgres_url};
+use outboxd_core::{DatabaseKind, check_mysql_url, postgres_url};
+use sqlx::mysql::MySqlConnectOptions;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{ConnectOptions, Connection};
@@ -16,7 +17,8 @@ use crate::{NewMessage, Outbox, OutboxDatabase, PublishError, Published, publish
 /// The longest wait for another process that writes to the SQLite file.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Publishes `messages` in one transaction of their own. `url` is `sqlite:PATH` or `postgres://…`, `payload_max` in bytes.
+/// Publishes `messages` in one transaction of their own. `url` is `sqlite:PATH`, `postgres://…` or `mysql://…`,
+/// `payload_max` in bytes.
 pub async fn publish(
     url: &str,
     table: &str,
@@ -43,13 +45,18 @@ pub async fn publish_batches(
 ) -> Result<(), PublishError> {
     // One transaction does without the features that a pooler would refuse.
     let outbox = Outbox::new(table)?.payload_max(payload_max).behind_pooler();
+    let unusable = |error| PublishError::Invalid(format!("the database URL cannot be used: {error}"));
     match DatabaseKind::of(url).map_err(PublishError::Invalid)? {
         DatabaseKind::Postgres => {
-            let url = postgres_url(url)
-                .map_err(|error| PublishError::Invalid(format!("the database URL cannot be used: {error}")))?;
+            let url = postgres_url(url).map_err(unusable)?;
             let options = PgConnectOptions::from_str(&url)?.application_name("outboxd publish");
             let options = options.extra_float_digits(None);
             in_transaction(options.connect().await?, "begin", &outbox, next, told).await
+        }
+        DatabaseKind::MySql => {
+            check_mysql_url(url).map_err(unusable)?;
+            let connection = MySqlConnectOptions::from_str(url)?.connect().await?;
+            in_transaction(connection, "start transaction", &outbox, next, told).await
         }
         DatabaseKind::Sqlite => {
             let options = SqliteConnectOptions::from_str(url)?.busy_timeout(BUSY_TIMEOUT);

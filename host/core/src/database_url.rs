@@ -4,6 +4,8 @@ use std::borrow::Cow;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DatabaseKind {
     Postgres,
+    /// MySQL or MariaDB.
+    MySql,
     Sqlite,
 }
 
@@ -14,10 +16,11 @@ impl DatabaseKind {
         let scheme = url.split_once(':').map(|(scheme, _)| scheme);
         match scheme {
             Some("postgres" | "postgresql") => Ok(DatabaseKind::Postgres),
+            Some("mysql" | "mariadb") => Ok(DatabaseKind::MySql),
             Some("sqlite") => Ok(DatabaseKind::Sqlite),
             _ => {
                 let found = scheme.map(|scheme| format!(", not with {scheme:?}")).unwrap_or_default();
-                Err(format!("the database URL must begin with \"sqlite:\" or \"postgres://\"{found}"))
+                Err(format!("the database URL must begin with \"sqlite:\", \"postgres://\" or \"mysql://\"{found}"))
             }
         }
     }
@@ -98,8 +101,9 @@ mod tests {
     fn an_unknown_scheme_is_quoted_and_a_password_behind_it_is_not() {
         assert_eq!(DatabaseKind::of("postgresql://shop@db/shop"), Ok(DatabaseKind::Postgres));
         assert_eq!(DatabaseKind::of("sqlite:outbox.db"), Ok(DatabaseKind::Sqlite));
-        let error = DatabaseKind::of("mysql://shop:canary@db/shop").unwrap_err();
-        assert!(error.ends_with("not with \"mysql\"") && !error.contains("canary"), "{error}");
+        assert_eq!(DatabaseKind::of("mariadb://shop@db/shop"), Ok(DatabaseKind::MySql));
+        let error = DatabaseKind::of("oracle://shop:canary@db/shop").unwrap_err();
+        assert!(error.ends_with("not with \"oracle\"") && !error.contains("canary"), "{error}");
         assert!(!DatabaseKind::of("canary").unwrap_err().contains("canary"));
     }
 

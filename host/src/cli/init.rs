@@ -101,7 +101,7 @@ fn configuration(global: &Global, has_url: bool) -> String {
     format!(
         r#"# The settings of outboxd. Each has a default: "outboxd run --check" shows them all.
 
-# The database that your application writes to: "sqlite:FILE" or "postgres://USER:PASSWORD@HOST/NAME".
+# The database that your application writes to: "sqlite:FILE", "postgres://USER:PASSWORD@HOST/NAME" or "mysql://…".
 database = {database}
 {table}
 # Each file in this folder is a plugin, which delivers messages. A changed file serves at once, without a restart.

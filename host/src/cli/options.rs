@@ -13,8 +13,8 @@ pub struct Global {
     /// Configuration file [default: outboxd.toml in the current folder, if it exists]
     #[arg(long, global = true, value_name = "FILE", env = "OUTBOXD_CONFIG", hide_env_values = true, help_heading = EVERYWHERE)]
     pub config: Option<PathBuf>,
-    /// Database with the outbox table: sqlite:PATH or postgres://USER:PASSWORD@HOST/NAME [default: DATABASE_URL, else
-    /// the configuration file, else sqlite:outbox.db]
+    /// Database with the outbox table: sqlite:PATH, postgres://USER:PASSWORD@HOST/NAME or mysql://… [default:
+    /// DATABASE_URL, else the configuration file, else sqlite:outbox.db]
     #[arg(long, global = true, value_name = "URL", env = "OUTBOXD_DATABASE", hide_env_values = true, help_heading = EVERYWHERE)]
     pub database: Option<String>,
     /// Name of the outbox table, with a schema if it needs one, for example shop.outbox [default: outbox]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use outboxd_core::DatabaseKind;
 
 use crate::memory::MemoryStore;
+use crate::mysql::{self, MySql};
 use crate::postgres::{self, Postgres};
 use crate::sqlite::Sqlite;
 use crate::{OutboxAdmin, OutboxStore, StoreError, StoreOptions};
@@ -26,6 +27,10 @@ impl Store {
             DatabaseKind::Postgres => {
                 let addresses = postgres::addresses(options).await?;
                 Ok(Store { addresses: addresses.into(), ..Self::over(Arc::new(Postgres::connect(options)?)) })
+            }
+            DatabaseKind::MySql => {
+                let addresses = mysql::addresses(options).await?;
+                Ok(Store { addresses: addresses.into(), ..Self::over(Arc::new(MySql::connect(options)?)) })
             }
             DatabaseKind::Sqlite => Ok(Self::over(Arc::new(Sqlite::connect(options)?))),
         }

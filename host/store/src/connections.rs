@@ -1,4 +1,5 @@
 use std::future::Future;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -7,6 +8,18 @@ use sqlx::{ConnectOptions, Connection};
 use tokio::sync::Semaphore;
 
 use crate::StoreError;
+
+/// The time after `statement_timeout` at which a silent server counts as frozen: a live one has ended the statement by
+/// then.
+pub(crate) const GIVE_UP_MARGIN: Duration = Duration::from_secs(2);
+
+/// The longest time that a connection may be idle and still be used. Balancers and firewalls drop silent connections,
+/// Azure's after 4 minutes, and tell neither end: the next statement would wait in vain until it is given up.
+pub(crate) const IDLE_MAX: Duration = Duration::from_secs(120);
+
+/// The longest wait of a settle or a renewal for a lock; the relay then tries again. With a longer one a single locked
+/// row would hold up all others.
+pub(crate) const SETTLE_LOCK_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// The future of a statement that borrows its connection.
 pub(crate) type Work<'c, T> = Pin<Box<dyn Future<Output = Result<T, sqlx::Error>> + Send + 'c>>;
@@ -83,6 +96,13 @@ impl<C: Connection + 'static> Connections<C> {
             }
         }
     }
+}
+
+/// The addresses of a server, if its name can be resolved within a moment.
+pub(crate) async fn addresses(host: &str, port: u16) -> Vec<SocketAddr> {
+    const AT_MOST: Duration = Duration::from_secs(2);
+    let found = tokio::time::timeout(AT_MOST, tokio::net::lookup_host((host, port))).await;
+    found.into_iter().flatten().flatten().collect()
 }
 
 /// Whether an error casts doubt on other connections too: this one is lost, or the server shuts down or refuses clients

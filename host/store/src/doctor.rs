@@ -6,7 +6,7 @@ use outboxd_core::DatabaseKind;
 use serde::Serialize;
 
 use crate::connect::kind;
-use crate::{StoreError, StoreOptions, postgres, sqlite};
+use crate::{StoreError, StoreOptions, mysql, postgres, sqlite};
 
 /// One line of the examination's result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -58,6 +58,7 @@ impl Finding {
 pub async fn examine(options: &StoreOptions, snapshot_max: Duration) -> Result<Vec<Finding>, StoreError> {
     match kind(&options.url)? {
         DatabaseKind::Postgres => Ok(postgres::examine(options, snapshot_max).await),
+        DatabaseKind::MySql => Ok(mysql::examine(options, snapshot_max).await),
         DatabaseKind::Sqlite => Ok(sqlite::examine(options).await),
     }
 }
@@ -81,7 +82,7 @@ pub(crate) fn schema(answer: Result<crate::Migrated, StoreError>) -> Finding {
         }
         Err(error @ (StoreError::Broken(_) | StoreError::Refused(_))) => {
             let error = error.to_string();
-            let advice = match error.ends_with(PRIVILEGE_LACKING) {
+            let advice = match PRIVILEGE_LACKING.iter().any(|code| error.ends_with(code)) {
                 true => GRANTS,
                 false => "run the outboxd that made this schema, or a newer one",
             };
@@ -90,8 +91,8 @@ pub(crate) fn schema(answer: Result<crate::Migrated, StoreError>) -> Finding {
     }
 }
 
-/// The end of PostgreSQL's error for a missing privilege.
-const PRIVILEGE_LACKING: &str = "(42501)";
+/// The ends of PostgreSQL's and MySQL's errors for a missing privilege.
+const PRIVILEGE_LACKING: [&str; 2] = ["(42501)", "(1142)"];
 
 /// The advice for a missing privilege.
 pub(crate) const GRANTS: &str = "grant it to the relay's role, as docs/operations.md shows";

@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use sqlx::mysql::MySqlDatabaseError;
 use sqlx::postgres::PgDatabaseError;
 
 /// The reason why a statement failed.
@@ -35,6 +36,8 @@ impl From<sqlx::Error> for StoreError {
                 let code = database.code().unwrap_or_default();
                 if let Some(answer) = database.try_downcast_ref::<PgDatabaseError>() {
                     postgres_error(answer)
+                } else if let Some(answer) = database.try_downcast_ref::<MySqlDatabaseError>() {
+                    mysql_error(answer)
                 } else {
                     sqlite_error(&code, database.message())
                 }
@@ -82,6 +85,28 @@ fn postgres_error(answer: &PgDatabaseError) -> StoreError {
         ("22" | "23" | "44" | "54" | "P0", _) => StoreError::Refused(format!("{message} ({code})")),
         (_, "42P01" | "42703" | "3F000") => StoreError::Broken(format!("{message}; run \"outboxd migrate\"")),
         _ => StoreError::Broken(format!("{message} ({code})")),
+    }
+}
+
+/// MySQL's error for a table that does not exist.
+pub(crate) const MYSQL_TABLE_MISSING: u16 = 1146;
+
+/// Sorts the errors of MySQL and MariaDB by their numbers and SQLSTATE classes.
+pub(crate) fn mysql_error(answer: &MySqlDatabaseError) -> StoreError {
+    let (number, message) = (answer.number(), answer.message());
+    let told = format!("{message} ({number})");
+    match (number, answer.code().and_then(|code| code.get(..2)).unwrap_or_default()) {
+        // A row that changed meanwhile, a lock's timeout, a deadlock, a lock that was not waited for.
+        (1020 | 1205 | 1213 | 3572, _) => StoreError::Locked(told),
+        (MYSQL_TABLE_MISSING | 1054, _) => StoreError::Broken(format!("{message}; run \"outboxd migrate\"")),
+        // A wrong text, a trigger's signal, a packet that is too large, a check; wrong data, constraints.
+        (1366 | 1644 | 1153 | 3819, _) | (_, "22" | "23") => StoreError::Refused(told),
+        // The user's limits of connections and statements.
+        (1203 | 1226, _) => StoreError::Unavailable(told),
+        // A host without a user, a binary log of statements, a server that demands TLS; passwords, privileges, syntax.
+        (1130 | 1665 | 3159, _) | (_, "28" | "42" | "3D") => StoreError::Broken(told),
+        // Most errors have no class: timeouts, a full disk, a server that is read-only or shuts down.
+        _ => StoreError::Unavailable(told),
     }
 }
 

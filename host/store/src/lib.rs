@@ -16,6 +16,7 @@ mod error;
 mod from_row;
 mod memory;
 mod migrate;
+mod mysql;
 mod options;
 mod outbox;
 #[cfg(feature = "planted-bugs")]
@@ -28,6 +29,7 @@ mod schema;
 mod sequels;
 mod sqlite;
 mod table;
+mod text;
 mod told;
 mod turns;
 mod wake;

@@ -2,15 +2,16 @@ use outboxd_core::DatabaseKind;
 use tokio::time::timeout;
 
 use crate::schema::{Migrated, VERSION_MIN};
-use crate::{StoreError, StoreOptions, connect, postgres, sqlite};
+use crate::{StoreError, StoreOptions, connect, mysql, postgres, sqlite};
 
-/// Brings the schema to this binary's version in one transaction, so a killed migration leaves nothing behind. If
+/// Brings the schema to this binary's version. A killed migration can be run again. If
 /// several run at once, one works and the others wait. Gives up after a minute if somebody else keeps a lock.
 pub async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
     const AT_MOST: std::time::Duration = std::time::Duration::from_secs(60);
     let work = async {
         match connect::kind(&options.url)? {
             DatabaseKind::Postgres => postgres::migrate(options).await,
+            DatabaseKind::MySql => mysql::migrate(options).await,
             DatabaseKind::Sqlite => sqlite::migrate(options).await,
         }
     };
@@ -27,6 +28,7 @@ pub async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreErro
     let work = async {
         match connect::kind(&options.url)? {
             DatabaseKind::Postgres => postgres::check_version(options).await,
+            DatabaseKind::MySql => mysql::check_version(options).await,
             DatabaseKind::Sqlite => sqlite::check_version(options).await,
         }
     };
@@ -43,7 +45,8 @@ pub async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreErro
 /// The side that opens the transaction around printed migrations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Printed {
-    /// The text itself: it begins with `begin` and ends with `commit`.
+    /// The text itself: it begins with `begin` and ends with `commit`. MySQL has no such transaction, and gets a text
+    /// for its command-line client.
     Transaction,
     /// The tool or person that runs the text.
     Statements,
@@ -55,6 +58,7 @@ pub fn print_migrations(options: &StoreOptions, printed: Printed) -> Result<Stri
         DatabaseKind::Postgres => {
             (postgres::print(&options.table), format!("set local lock_timeout = '{}';\n\n", postgres::LOCK_TIMEOUT))
         }
+        DatabaseKind::MySql => return Ok(mysql::print(&options.table, printed)),
         DatabaseKind::Sqlite => (sqlite::print(&options.table)?, String::new()),
     };
     Ok(match printed {

@@ -6,7 +6,7 @@ use outboxd_core::{PAYLOAD_BYTES_MAX_DEFAULT, TableName};
 /// The place of the outbox, and how a relay treats it.
 #[derive(Clone)]
 pub struct StoreOptions {
-    /// `sqlite:PATH` or `postgres://…`. Default `sqlite:outbox.db`.
+    /// `sqlite:PATH`, `postgres://…` or `mysql://…`. Default `sqlite:outbox.db`.
     pub url: String,
     /// Default `outbox`.
     pub table: TableName,
@@ -28,7 +28,7 @@ pub struct StoreOptions {
     /// The time after which the server ends a wait for a lock; a settle waits 150 ms at most. Default 2 s.
     pub lock_timeout: Duration,
     /// The most connections for claims, for settles and for people's commands each; settles may open one more. Default
-    /// 2. PostgreSQL only.
+    /// 2. Not for SQLite.
     pub connections_max: usize,
 }
 
@@ -44,7 +44,7 @@ pub enum OnDelivered {
 /// The signals that may end a wait before its time is up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Notify {
-    /// NOTIFY on PostgreSQL, a change of the WAL file on SQLite.
+    /// NOTIFY on PostgreSQL, a frequent look at the latest messages on MySQL, a change of the WAL file on SQLite.
     Listen,
     /// No signal: only the poll finds new messages.
     PollOnly,

@@ -4,6 +4,8 @@ use std::time::{Duration, Instant};
 
 use tracing::warn;
 
+use crate::StoreError;
+
 /// The least time between two log lines: a target whose every answer is refused would fill the log otherwise.
 const TOLD_EVERY: Duration = Duration::from_secs(60);
 
@@ -17,6 +19,17 @@ impl Refusals {
     pub(crate) fn tell(&self, done: &str, error: &dyn Display) {
         if self.is_news(Instant::now()) {
             warn!("{done}: {error}");
+        }
+    }
+
+    /// Ignores a refusal to hold a message or let it go: the message stays as it is, and others can still be claimed.
+    pub(crate) fn past_arranging(&self, arranged: Result<u64, StoreError>) -> Result<u64, StoreError> {
+        match arranged {
+            Err(StoreError::Refused(error)) => {
+                self.tell("the database refuses to have messages held for their keys, or let go", &error);
+                Ok(0)
+            }
+            arranged => arranged,
         }
     }
 

@@ -3,13 +3,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use outboxd_core::{Attempt, Claim, Held, Lane, LeaseId, LeaseStatus, Message, MessageId, Order, Payload, Settlement};
-use sqlx::error::BoxDynError;
-use sqlx::postgres::{PgTypeInfo, PgValueRef};
-use sqlx::sqlite::{SqliteTypeInfo, SqliteValueRef};
-use sqlx::{Decode, Postgres, Sqlite, Type};
 use uuid::Uuid;
 
 use crate::from_row::from_row;
+use crate::text::Text;
 use crate::{Due, KeySummary, MessageDetail, MessageSummary, SpacedTopic, StoreError, TopicStats};
 
 /// The longest wait, since intervals and timestamps have a last value; longer ones are cut to it. Milliseconds.
@@ -18,49 +15,6 @@ const WAIT_MS_MAX: u64 = 100 * 365 * 24 * 3600 * 1000;
 /// A duration in the unit that the statements take.
 pub(crate) fn milliseconds(duration: Duration) -> i64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX).min(WAIT_MS_MAX) as i64
-}
-
-/// Text of a database column, with invalid UTF-8 replaced. SQLite stores any bytes that a producer's driver calls text,
-/// and so does a PostgreSQL whose encoding is SQL_ASCII; one such row must not keep others from being read.
-pub(crate) struct Text(pub(crate) String);
-
-impl From<Text> for String {
-    fn from(text: Text) -> Self {
-        text.0
-    }
-}
-
-impl Type<Postgres> for Text {
-    fn type_info() -> PgTypeInfo {
-        <String as Type<Postgres>>::type_info()
-    }
-
-    fn compatible(given: &PgTypeInfo) -> bool {
-        <String as Type<Postgres>>::compatible(given)
-    }
-}
-
-impl<'r> Decode<'r, Postgres> for Text {
-    fn decode(value: PgValueRef<'r>) -> Result<Self, BoxDynError> {
-        Ok(Text(String::from_utf8_lossy(value.as_bytes()?).into_owned()))
-    }
-}
-
-impl Type<Sqlite> for Text {
-    fn type_info() -> SqliteTypeInfo {
-        <String as Type<Sqlite>>::type_info()
-    }
-
-    fn compatible(given: &SqliteTypeInfo) -> bool {
-        <Vec<u8> as Type<Sqlite>>::compatible(given)
-    }
-}
-
-impl<'r> Decode<'r, Sqlite> for Text {
-    fn decode(value: SqliteValueRef<'r>) -> Result<Self, BoxDynError> {
-        let bytes = <Vec<u8> as Decode<Sqlite>>::decode(value)?;
-        Ok(Text(String::from_utf8_lossy(&bytes).into_owned()))
-    }
 }
 
 fn plain(text: Option<Text>) -> Option<String> {
@@ -112,7 +66,7 @@ impl RowId for String {
 }
 
 from_row! {
-    /// A row that a claim on SQLite returns.
+    /// A row that a claim on SQLite or MySQL returns.
     pub(crate) struct ClaimRow {
         id: Text,
         topic: Text,

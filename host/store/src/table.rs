@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use outboxd_core::{TableName, quoted};
+use outboxd_core::{TableName, backquoted, quoted};
 
 /// The values of the `{braces}` in statements: the quoted names of the table and its companions. Put in once, at the
 /// start.
@@ -29,6 +29,18 @@ impl Names {
         names.values.push(("wake_literal", literal(&format!("{}()", qualified(&table.derived("wake"))))));
         names.values.push(("channel_literal", literal(&table.channel())));
         names
+    }
+
+    /// Names for MySQL. Its indexes belong to their table and have fixed names; its checks belong to the database.
+    pub(crate) fn mysql(table: &TableName) -> Self {
+        let mut values = vec![("table", table.in_mysql(table.table()))];
+        for part in ["control", "keys", "versions", "readable", "publish", "publish_with"] {
+            values.push((part, table.in_mysql(&table.derived(part))));
+        }
+        for part in ["topic_check", "key_check", "dedup_key_check", "payload_check", "headers_check", "row_check"] {
+            values.push((part, backquoted(&table.derived(part))));
+        }
+        Names { values }
     }
 
     /// Names for SQLite, whose only schema is `main`.

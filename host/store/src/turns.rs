@@ -23,35 +23,35 @@ from_row! {
     /// A key, beside one of its messages if it has any.
     pub(crate) struct KeyRow {
         /// Number of the lane, from 0; -1 if keys of the topic do not take turns.
-        lane: i64,
-        place: String,
-        /// Differs after each write of the key. Empty in SQLite, where nobody else can write meanwhile.
-        version: String = String::new(),
-        head: Option<String>,
+        pub(crate) lane: i64,
+        pub(crate) place: String,
+        /// Differs after each write of the key. Empty in SQLite and MySQL, where nobody else can write meanwhile.
+        pub(crate) version: String = String::new(),
+        pub(crate) head: Option<String>,
         /// As JSON.
-        turns: String,
+        pub(crate) turns: String,
         /// Start of its free turn, or end of its rest, on the clock of `now`.
-        free_at: i64,
-        now: i64,
-        failures: i64,
-        cause: Option<String> = None,
-        id: Option<String>,
-        seq: Option<i64>,
-        state: Option<String>,
-        is_due: Option<bool>,
+        pub(crate) free_at: i64,
+        pub(crate) now: i64,
+        pub(crate) failures: i64,
+        pub(crate) cause: Option<String> = None,
+        pub(crate) id: Option<String>,
+        pub(crate) seq: Option<i64>,
+        pub(crate) state: Option<String>,
+        pub(crate) is_due: Option<bool>,
     }
 }
 
 /// A change of a key, as the statements write it.
 #[derive(Debug, Serialize)]
 pub(crate) struct KeyChange {
-    place: String,
-    version: String,
+    pub(crate) place: String,
+    pub(crate) version: String,
     #[serde(flatten)]
-    key: StoredKey<String>,
+    pub(crate) key: StoredKey<String>,
     pub(crate) given: Vec<String>,
     pub(crate) held: Vec<String>,
-    is_over: bool,
+    pub(crate) is_over: bool,
 }
 
 /// Arranges the keys that were read for these lanes, after their messages have `told` them something. Unchanged keys are left out.

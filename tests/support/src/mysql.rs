@@ -15,6 +15,7 @@ use sqlx::{AssertSqlSafe, Connection, MySqlConnection};
 
 use crate::postgres::{block_on, new_folder, run, unprivileged};
 use crate::process::{SIGCONT, SIGKILL, SIGSTOP, Starter, send_signal};
+use crate::proxy::Proxy;
 
 const READY_WITHIN: Duration = Duration::from_secs(120);
 
@@ -63,13 +64,21 @@ impl TestMySql {
         self.url_of(&name)
     }
 
+    /// The URL that leads to the database of `url` through a proxy before the server's socket.
+    pub fn url_through(proxy: &Proxy, url: &str) -> String {
+        let database = url.split(['/', '?']).nth(3).expect("a database");
+        proxy.postgres_url(database).replace("postgres://postgres", "mysql://root").replace("=disable", "=disabled")
+    }
+
     /// Runs statements as `root`.
     pub fn execute(&self, statements: &str) -> sqlx::Result<()> {
         let (url, statements) = (self.url_of("mysql"), AssertSqlSafe(statements.to_owned()));
         block_on(async move {
             let mut connection = MySqlConnection::connect(&url).await?;
             sqlx::raw_sql(statements).execute(&mut connection).await?;
-            connection.close().await
+            // The server may hang up before TLS has said goodbye.
+            let _ = connection.close().await;
+            Ok(())
         })
     }
 

@@ -1,14 +1,15 @@
-//! The shop's database: a new SQLite file, or a new schema in the PostgreSQL database that the command line names.
+//! The shop's database: a new SQLite file, or a new schema or new tables in the database that the command line names.
 
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use outboxd_client::{NewMessage, Outbox, publish};
-use outboxd_core::DatabaseKind;
+use outboxd_client::{NewMessage, Outbox, OutboxDatabase, publish};
+use outboxd_core::{DatabaseKind, check_mysql_url};
+use sqlx::mysql::{MySqlConnectOptions, MySqlPool, MySqlPoolOptions};
 use sqlx::postgres::{PgConnectOptions, PgPool, PgPoolOptions};
 use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode, SqlitePool, SqlitePoolOptions};
-use sqlx::{AssertSqlSafe, ConnectOptions as _, Executor};
+use sqlx::{AssertSqlSafe, ConnectOptions, Executor, Transaction};
 use tokio::time::timeout;
 use uuid::Uuid;
 
@@ -42,14 +43,16 @@ pub(super) struct Database {
 enum Pool {
     Sqlite(SqlitePool),
     Postgres { pool: PgPool, schema: String },
+    MySql(MySqlPool),
 }
 
 impl Database {
-    /// Uses a schema of its own if `url` names a PostgreSQL database, and otherwise a new SQLite file in `folder`.
+    /// Uses a schema of its own in a PostgreSQL database, tables of its own in a MySQL one, and otherwise a new SQLite file in `folder`.
     pub(super) async fn choose(url: Option<&str>, folder: &Path) -> anyhow::Result<Self> {
         let kind = url.map(DatabaseKind::of).transpose().map_err(anyhow::Error::msg)?;
         match (url, kind) {
             (Some(url), Some(DatabaseKind::Postgres)) => Self::postgres(url).await,
+            (Some(url), Some(DatabaseKind::MySql)) => Self::mysql(url).await,
             // A user's own SQLite file is not touched: it has no schemas that would keep the demo's tables apart.
             _ => Self::sqlite(&folder.join("shop.db")).await,
         }
@@ -70,16 +73,22 @@ impl Database {
         let options = url.parse::<PgConnectOptions>().context("the database URL is wrong")?;
         // Notices are silenced, since dropping the schema in the end would print one for each table.
         let options = options.application_name("outboxd demo").options([("client_min_messages", "warning")]);
-        // A first connection outside the pool gives the real error. The pool would only report a timeout.
-        let trial =
-            timeout(Duration::from_secs(10), options.connect()).await.context("the database does not answer")?;
-        drop(trial.map_err(|error| anyhow!("cannot connect to the database: {error}"))?);
+        try_connection(&options).await?;
         let pool = PgPoolOptions::new().max_connections(2).connect_lazy_with(options);
         let schema = format!("outboxd_demo_{:08x}", fastrand::u32(..));
         let create = AssertSqlSafe(format!("create schema {schema}"));
         pool.execute(create).await.context("cannot create a schema for the demo")?;
         let table = format!("{schema}.outbox");
         Self::new(Pool::Postgres { pool, schema }, url.to_owned(), table)
+    }
+
+    /// A schema is a database in MySQL, and few users may create one. The demo's tables get a prefix instead.
+    async fn mysql(url: &str) -> anyhow::Result<Self> {
+        check_mysql_url(url).map_err(|error| anyhow!("the database URL is wrong: {error}"))?;
+        let options = url.parse::<MySqlConnectOptions>().context("the database URL is wrong")?;
+        try_connection(&options).await?;
+        let pool = MySqlPoolOptions::new().max_connections(2).connect_lazy_with(options);
+        Self::new(Pool::MySql(pool), url.to_owned(), format!("outboxd_demo_{:08x}", fastrand::u32(..)))
     }
 
     fn new(pool: Pool, url: String, table: String) -> anyhow::Result<Self> {
@@ -104,6 +113,10 @@ impl Database {
             Pool::Postgres { pool, schema } => {
                 pool.execute(AssertSqlSafe(format!("create table {schema}.orders {columns}"))).await?;
             }
+            Pool::MySql(pool) => {
+                let create = format!("create table {}_orders {columns} engine = InnoDB charset utf8mb4", self.table);
+                pool.execute(AssertSqlSafe(create)).await?;
+            }
         }
         Ok(())
     }
@@ -120,12 +133,7 @@ impl Database {
                     .bind(order.cents)
                     .execute(&mut *tx)
                     .await?;
-                let id = publish(&mut tx, &self.outbox, message).await?.id;
-                match fate {
-                    Fate::Commit => tx.commit().await?,
-                    Fate::RollBack => tx.rollback().await?,
-                }
-                Ok(id)
+                self.conclude(tx, message, fate).await
             }
             Pool::Postgres { pool, schema } => {
                 let mut tx = pool.begin().await?;
@@ -136,14 +144,31 @@ impl Database {
                     .bind(order.cents)
                     .execute(&mut *tx)
                     .await?;
-                let id = publish(&mut tx, &self.outbox, message).await?.id;
-                match fate {
-                    Fate::Commit => tx.commit().await?,
-                    Fate::RollBack => tx.rollback().await?,
-                }
-                Ok(id)
+                self.conclude(tx, message, fate).await
+            }
+            Pool::MySql(pool) => {
+                let mut tx = pool.begin().await?;
+                let insert = format!("insert into {}_orders (number, customer, cents) values (?, ?, ?)", self.table);
+                let insert = sqlx::query(AssertSqlSafe(insert)).bind(order.number).bind(&order.customer);
+                insert.bind(order.cents).execute(&mut *tx).await?;
+                self.conclude(tx, message, fate).await
             }
         }
+    }
+
+    /// Publishes an order's message and ends its transaction.
+    async fn conclude<DB: OutboxDatabase>(
+        &self,
+        mut tx: Transaction<'_, DB>,
+        message: NewMessage,
+        fate: Fate,
+    ) -> anyhow::Result<Uuid> {
+        let id = publish(&mut tx, &self.outbox, message).await?.id;
+        match fate {
+            Fate::Commit => tx.commit().await?,
+            Fate::RollBack => tx.rollback().await?,
+        }
+        Ok(id)
     }
 
     /// Counts the outbox.
@@ -152,6 +177,7 @@ impl Database {
         let rows: Vec<(String, bool, i64)> = match &self.pool {
             Pool::Sqlite(pool) => sqlx::query_as(AssertSqlSafe(query)).fetch_all(pool).await?,
             Pool::Postgres { pool, .. } => sqlx::query_as(AssertSqlSafe(query)).fetch_all(pool).await?,
+            Pool::MySql(pool) => sqlx::query_as(AssertSqlSafe(query)).fetch_all(pool).await?,
         };
         let mut tally = Tally::default();
         for (state, again, count) in rows {
@@ -168,7 +194,7 @@ impl Database {
         Ok(tally)
     }
 
-    /// Removes the demo's schema from a PostgreSQL database.
+    /// Removes the demo's schema or tables from a server's database.
     pub(super) async fn clear(&self) -> anyhow::Result<()> {
         match &self.pool {
             Pool::Sqlite(pool) => pool.close().await,
@@ -176,7 +202,23 @@ impl Database {
                 let drop = AssertSqlSafe(format!("drop schema if exists {schema} cascade"));
                 pool.execute(drop).await.with_context(|| format!("cannot drop schema {schema}"))?;
             }
+            Pool::MySql(pool) => {
+                let table = &self.table;
+                let drop = AssertSqlSafe(format!(
+                    "drop table if exists {table}, {table}_control, {table}_keys, {table}_versions, {table}_orders;
+                     drop view if exists {table}_readable;
+                     drop procedure if exists {table}_publish;
+                     drop procedure if exists {table}_publish_with"
+                ));
+                pool.execute(drop).await.with_context(|| format!("cannot drop the tables {table}*"))?;
+            }
         }
         Ok(())
     }
+}
+
+/// Connects once outside the pool, which gives the real error. The pool would only report a timeout.
+async fn try_connection(options: &impl ConnectOptions<Connection: Sized>) -> anyhow::Result<()> {
+    let trial = timeout(Duration::from_secs(10), options.connect()).await.context("the database does not answer")?;
+    trial.map(drop).map_err(|error| anyhow!("cannot connect to the database: {error}"))
 }

@@ -9,7 +9,8 @@ use super::Postgres;
 use super::wake::Listener;
 use crate::admin::PAYLOAD_SHOWN_BYTES_MAX;
 use crate::purge::past_refused;
-use crate::row::{DetailRow, KeyRow, SpacedRow, StatsRow, SummaryRow, Text, milliseconds};
+use crate::row::{DetailRow, KeyRow, SpacedRow, StatsRow, SummaryRow, milliseconds};
+use crate::text::Text;
 use crate::{
     Changed, Finished, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, Listening, MessageDetail, MessageFilter,
     MessageSummary, OutboxAdmin, Selection, SnapshotHolder, SpacedTopic, StoreError, TopicStats,

@@ -1,18 +1,15 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
-use std::time::Duration;
 
 use sqlx::postgres::PgConnection;
-use tokio::net::lookup_host;
-use tokio::time::timeout;
 
 use super::Statements;
 use super::session::{Looked, greeting};
-use super::settings::{GIVE_UP_MARGIN, IDLE_MAX, Purpose, parse, settings};
+use super::settings::{Purpose, parse, settings};
 use super::vacuum::Vacuum;
 use super::wake::Listener;
-use crate::connections::{Connections, Way, Work};
+use crate::connections::{Connections, GIVE_UP_MARGIN, IDLE_MAX, Way, Work};
 use crate::purge::Left;
 use crate::refusals::Refusals;
 use crate::table::Names;
@@ -147,15 +144,11 @@ impl Group {
 /// The addresses of the servers in both URLs, if their names can be resolved within a moment; a Unix socket has no
 /// address.
 pub(crate) async fn addresses(options: &StoreOptions) -> Result<Vec<SocketAddr>, StoreError> {
-    const AT_MOST: Duration = Duration::from_secs(2);
     let mut addresses = Vec::new();
     for url in [Some(&options.url), options.listen_url.as_ref()].into_iter().flatten() {
         let options = parse(url)?;
-        if options.get_socket().is_some() {
-            continue;
-        }
-        if let Ok(Ok(found)) = timeout(AT_MOST, lookup_host((options.get_host(), options.get_port()))).await {
-            addresses.extend(found);
+        if options.get_socket().is_none() {
+            addresses.extend(crate::connections::addresses(options.get_host(), options.get_port()).await);
         }
     }
     Ok(addresses)

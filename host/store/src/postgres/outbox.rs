@@ -145,7 +145,7 @@ impl Claims for Postgres {
 
     async fn arrange(&self, lanes: &[Lane], look: Look) -> Result<u64, StoreError> {
         let changed = self.or_mend(|| self.arrange_keys(lanes, look)).await;
-        let changed = self.unless_refused(changed)?;
+        let changed = self.refusals.past_arranging(changed)?;
         self.made_dead(changed);
         Ok(changed)
     }

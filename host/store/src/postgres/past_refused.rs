@@ -83,17 +83,6 @@ impl Postgres {
         }
     }
 
-    /// Ignores a refusal to hold a message or let it go: the message stays as it is, and others can still be claimed.
-    pub(super) fn unless_refused(&self, arranged: Result<u64, StoreError>) -> Result<u64, StoreError> {
-        match arranged {
-            Err(StoreError::Refused(error)) => {
-                self.refusals.tell("the database refuses to have messages held for their keys, or let go", &error);
-                Ok(0)
-            }
-            arranged => arranged,
-        }
-    }
-
     /// Rewrites changes so that any table takes them, after it has refused one of them.
     pub(super) async fn plain(&self, changes: Vec<Change>, error: &str) -> Result<Vec<Change>, StoreError> {
         let (sql, prepared) = (AssertSqlSafe(self.sql.error_chars_max.clone()), self.prepared);

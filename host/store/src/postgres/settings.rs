@@ -7,19 +7,8 @@ use std::time::Duration;
 use outboxd_core::postgres_url;
 use sqlx::postgres::PgConnectOptions;
 
+use crate::connections::SETTLE_LOCK_TIMEOUT;
 use crate::{Pooler, StoreError, StoreOptions};
-
-/// The time after `statement_timeout` at which a silent server counts as frozen: a live one has ended the statement by
-/// then.
-pub(crate) const GIVE_UP_MARGIN: Duration = Duration::from_secs(2);
-
-/// The longest time that a connection may be idle and still be used. Balancers and firewalls drop silent connections,
-/// Azure's after 4 minutes, and tell neither end: the next statement would wait in vain until it is given up.
-pub(super) const IDLE_MAX: Duration = Duration::from_secs(120);
-
-/// The longest wait of a settle or a renewal for a lock; the relay then tries again. With a longer one a single locked
-/// row would hold up all others.
-const SETTLE_LOCK_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// The purpose of a group of connections.
 #[derive(Clone, Copy, PartialEq, Eq)]

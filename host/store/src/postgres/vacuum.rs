@@ -13,8 +13,8 @@ use tracing::info;
 
 use super::Statements;
 use super::session::{Looked, greeting};
-use super::settings::{GIVE_UP_MARGIN, IDLE_MAX, Purpose, direct_url, parse, settings};
-use crate::connections::{Connections, Way};
+use super::settings::{Purpose, direct_url, parse, settings};
+use crate::connections::{Connections, GIVE_UP_MARGIN, IDLE_MAX, Way};
 use crate::table::Names;
 use crate::{Pooler, StoreError, StoreOptions};
 

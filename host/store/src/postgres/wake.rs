@@ -11,7 +11,8 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::Statements;
-use super::settings::{GIVE_UP_MARGIN, parse};
+use super::settings::parse;
+use crate::connections::GIVE_UP_MARGIN;
 use crate::row::milliseconds;
 use crate::table::Names;
 use crate::wake::Signal;

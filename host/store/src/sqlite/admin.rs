@@ -8,7 +8,8 @@ use super::Sqlite;
 use super::turns::arrange_keys;
 use crate::admin::PAYLOAD_SHOWN_BYTES_MAX;
 use crate::purge::past_refused;
-use crate::row::{DetailRow, KeyRow, SpacedRow, StatsRow, SummaryRow, Text, milliseconds};
+use crate::row::{DetailRow, KeyRow, SpacedRow, StatsRow, SummaryRow, milliseconds};
+use crate::text::Text;
 use crate::told::Told;
 use crate::turns::Look;
 use crate::{

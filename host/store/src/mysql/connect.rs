@@ -1,0 +1,181 @@
+use std::net::SocketAddr;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+use std::time::{Duration, Instant};
+
+use outboxd_core::check_mysql_url;
+use sqlx::ConnectOptions;
+use sqlx::mysql::{MySqlConnectOptions, MySqlConnection};
+
+use super::Statements;
+use super::literal::{Sql, fill};
+use super::session::{Readable, SILENCE_S_MAX, Session, answer, whole_seconds};
+use super::wake::Probe;
+use crate::connections::{Connections, GIVE_UP_MARGIN, Greeting, IDLE_MAX, SETTLE_LOCK_TIMEOUT, Way, Work};
+use crate::error::mysql_error;
+use crate::purge::Left;
+use crate::refusals::Refusals;
+use crate::row::milliseconds;
+use crate::table::Names;
+use crate::wake::Signal;
+use crate::{Notify, OnDelivered, StoreError, StoreOptions};
+
+/// The pause before another try of a transaction that met a lock or lost a deadlock.
+const RETRY_PAUSE: Duration = Duration::from_millis(5);
+
+/// The outbox in MySQL or MariaDB. Groups of connections keep slow claims, checkpoints and people's commands from
+/// delaying settles and renewals.
+pub(crate) struct MySql {
+    pub(super) sql: Arc<Statements>,
+    /// The quoted name of the table.
+    pub(super) table: String,
+    pub(super) claims: Arc<Group>,
+    pub(super) settles: Group,
+    pub(super) checkpoints: Group,
+    pub(super) people: Group,
+    /// The longest silence within a transaction.
+    pub(super) silence_max: Duration,
+    pub(super) payload_max: u64,
+    pub(super) on_delivered: OnDelivered,
+    pub(super) signal: Arc<Signal>,
+    pub(super) probe: Option<Probe>,
+    pub(super) refusals: Refusals,
+    pub(super) left: Left,
+    pub(super) unarranged: AtomicU32,
+}
+
+impl MySql {
+    /// Opens no connection yet: each statement connects if it must.
+    pub(crate) fn connect(options: &StoreOptions) -> Result<Self, StoreError> {
+        let (sql, way) = (Arc::new(Statements::new(&Names::mysql(&options.table))), Way::new(IDLE_MAX));
+        let settles = StoreOptions {
+            lock_timeout: options.lock_timeout.min(SETTLE_LOCK_TIMEOUT),
+            connections_max: options.connections_max + 1,
+            ..options.clone()
+        };
+        Ok(MySql {
+            claims: Arc::new(Group::new(options, &sql, &way)?),
+            settles: Group::new(&settles, &sql, &way)?,
+            checkpoints: Group::new(options, &sql, &way)?,
+            table: options.table.in_mysql(options.table.table()),
+            people: Group::new(options, &sql, &way)?,
+            sql,
+            silence_max: options.statement_timeout,
+            payload_max: options.payload_max,
+            on_delivered: options.on_delivered,
+            signal: Arc::default(),
+            probe: (options.notify == Notify::Listen).then(Probe::default),
+            refusals: Refusals::default(),
+            left: Left::default(),
+            unarranged: AtomicU32::new(0),
+        })
+    }
+}
+
+/// Connections with the same settings.
+pub(super) struct Group {
+    connections: Connections<MySqlConnection>,
+    sql: Arc<Statements>,
+    lock_timeout: Duration,
+    statement_timeout: Duration,
+}
+
+impl Group {
+    fn new(options: &StoreOptions, sql: &Arc<Statements>, way: &Way) -> Result<Self, StoreError> {
+        let StoreOptions { statement_timeout, lock_timeout, connections_max, .. } = *options;
+        let greeted = (sql.clone(), settings(sql, statement_timeout, lock_timeout));
+        let greeting: Greeting<MySqlConnection> = Arc::new(move |connection| {
+            let (sql, settings) = greeted.clone();
+            Box::pin(async move { Session::new(connection, &sql).change(settings).await.map(drop) })
+        });
+        let give_up_after = statement_timeout + GIVE_UP_MARGIN;
+        let connections = Connections::new(parse(&options.url)?, way.clone(), connections_max, give_up_after);
+        Ok(Group { connections: connections.greeted_by(greeting), sql: sql.clone(), lock_timeout, statement_timeout })
+    }
+
+    /// Runs `work` on a connection of this group and sends the statements that it left queued. After a deadlock or a locked
+    /// row it rolls back and tries again, until the lock timeout.
+    pub(super) async fn run<T, F>(&self, work: F) -> Result<T, StoreError>
+    where
+        T: Send + 'static,
+        F: for<'s, 'c> FnOnce(&'s mut Session<'c>) -> Work<'s, T> + Clone + Send + 'static,
+    {
+        let (sql, lock_timeout) = (self.sql.clone(), self.lock_timeout);
+        let tried = self.connections.run(move |connection| {
+            Box::pin(async move {
+                let (mut session, started) = (Session::new(connection, &sql), Instant::now());
+                loop {
+                    let once = work.clone();
+                    let done = match once(&mut session).await {
+                        Ok(done) => session.send::<()>().await.map(|_| done),
+                        failed => failed,
+                    };
+                    let said = done.as_ref().err().and_then(answer).map(mysql_error);
+                    let Some(error @ (StoreError::Locked(_) | StoreError::Refused(_))) = said else {
+                        return done.map(Ok);
+                    };
+                    // A closed connection would free its locks too late for the next try.
+                    if session.roll_back().await.is_err() {
+                        return done.map(Ok);
+                    }
+                    if matches!(error, StoreError::Refused(_)) || started.elapsed() >= lock_timeout {
+                        return Ok(Err(error));
+                    }
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+            })
+        });
+        tried.await?
+    }
+
+    /// Runs `work` as one transaction.
+    pub(super) async fn transact<T, F>(&self, work: F) -> Result<T, StoreError>
+    where
+        T: Send + 'static,
+        F: for<'s, 'c> FnOnce(&'s mut Session<'c>) -> Work<'s, T> + Clone + Send + 'static,
+    {
+        let silence_max = self.statement_timeout;
+        self.run(move |session| {
+            Box::pin(async move {
+                session.begin(silence_max);
+                let done = work(session).await?;
+                session.commit();
+                Ok(done)
+            })
+        })
+        .await
+    }
+
+    pub(super) async fn rows<T: Readable>(&self, statement: Sql) -> Result<Vec<T>, StoreError> {
+        self.run(move |session| Box::pin(session.rows(statement))).await
+    }
+
+    /// Runs a statement and answers how many rows it matched.
+    pub(super) async fn change(&self, statement: Sql) -> Result<u64, StoreError> {
+        self.run(move |session| Box::pin(session.change(statement))).await
+    }
+}
+
+/// Reads a URL, and never shows it in an error. The driver's log is off, since statements hold their values.
+pub(super) fn parse(url: &str) -> Result<MySqlConnectOptions, StoreError> {
+    let options =
+        check_mysql_url(url).and_then(|()| MySqlConnectOptions::from_str(url).map_err(|error| error.to_string()));
+    let options = options.map_err(|error| StoreError::Broken(format!("the database URL cannot be used: {error}")))?;
+    Ok(options.timezone(Some("SYSTEM".to_owned())).disable_statement_logging())
+}
+
+/// The statements that set a session up.
+pub(super) fn settings(sql: &Statements, statement_timeout: Duration, lock_timeout: Duration) -> Sql {
+    let (statement_s, lock_s) = (whole_seconds(statement_timeout), whole_seconds(lock_timeout));
+    fill!(sql.session, milliseconds(statement_timeout).clamp(1, i32::MAX.into()), statement_s, lock_s, SILENCE_S_MAX)
+}
+
+/// The addresses of the server; a Unix socket has none.
+pub(crate) async fn addresses(options: &StoreOptions) -> Result<Vec<SocketAddr>, StoreError> {
+    let server = parse(&options.url)?;
+    Ok(match server.get_socket() {
+        Some(_) => Vec::new(),
+        None => crate::connections::addresses(server.get_host(), server.get_port()).await,
+    })
+}

@@ -1,0 +1,140 @@
+//! Examines a MySQL or MariaDB on one connection, which is set up as relays set theirs.
+
+use std::time::{Duration, SystemTime};
+
+use sqlx::{ConnectOptions, Connection};
+use tokio::time::timeout;
+
+use super::Statements;
+use super::admin::PRIVILEGE_LACKING;
+use super::connect::{parse, settings};
+use super::literal::fill;
+use super::migrate::{server, version_of};
+use super::session::{Session, answer};
+use crate::doctor::{Finding, GRANTS, Verdict, clock, schema};
+use crate::from_row::from_row;
+use crate::table::Names;
+use crate::{SnapshotHolder, StoreError, StoreOptions};
+
+/// The longest time for the whole examination.
+const AT_MOST: Duration = Duration::from_secs(10);
+
+/// The server's error for a statement that names a missing index.
+const INDEX_MISSING: u16 = 1176;
+
+from_row! {
+    struct Server {
+        read_only: bool,
+        flushes: bool,
+        binlog_lags: bool,
+        logs_statements: bool,
+        packet_max: i64,
+        now_ms: i64,
+    }
+}
+
+pub(crate) async fn examine(options: &StoreOptions, snapshot_max: Duration) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let looked = timeout(AT_MOST, look(options, snapshot_max, &mut findings)).await;
+    if let Err(error) = looked.unwrap_or_else(|_| Err(StoreError::late(AT_MOST))) {
+        let advice = match findings.is_empty() {
+            true => "check the server, the URL, and its user and password",
+            false => "the remaining checks were skipped",
+        };
+        findings.push(Finding::fail("database", error.to_string(), advice));
+    }
+    findings
+}
+
+async fn look(options: &StoreOptions, snapshot_max: Duration, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
+    let sql = Statements::new(&Names::mysql(&options.table));
+    let mut connection = parse(&options.url)?.connect().await?;
+    let session = &mut Session::new(&mut connection, &sql);
+    findings.push(Finding::ok("database", server(session).await?));
+    session.queue(settings(&sql, options.statement_timeout, options.lock_timeout));
+    let asked = SystemTime::now();
+    let server: Server = session.row(fill!(sql.doctor_server)).await?;
+    findings.push(clock(server.now_ms, asked, SystemTime::now()));
+    findings.extend([server.durability(), server.writable(), server.packets(options.payload_max)]);
+    let version = schema(version_of(session, &options.table).await);
+    let is_there = version.verdict == Verdict::Ok;
+    findings.push(version);
+    if is_there && server.writable().verdict == Verdict::Ok {
+        findings.push(match session.change(fill!(sql.doctor_rights)).await.map_err(StoreError::from) {
+            Ok(_) => Finding::ok("privileges", "all that a relay needs"),
+            Err(StoreError::Broken(error)) => Finding::fail("privileges", error, GRANTS),
+            Err(error) => return Err(error),
+        });
+        findings.push(indexes(session).await?);
+    }
+    findings.push(snapshot(session, snapshot_max).await?);
+    // An error while closing changes nothing: all answers are there.
+    let _ = connection.close().await;
+    Ok(())
+}
+
+impl Server {
+    fn durability(&self) -> Finding {
+        const CHECK: &str = "durability";
+        if !self.flushes {
+            let found = "commits do not wait for the disk: a crash may undo rows whose messages were delivered";
+            Finding::warn(CHECK, found, "set innodb_flush_log_at_trx_commit = 1")
+        } else if self.binlog_lags {
+            let found = "the binary log is not synced at each commit: a power cut may undo the latest commits";
+            Finding::warn(CHECK, found, "set sync_binlog = 1")
+        } else {
+            Finding::ok(CHECK, "each commit is on disk")
+        }
+    }
+
+    fn writable(&self) -> Finding {
+        const CHECK: &str = "writable";
+        if self.read_only {
+            Finding::fail(CHECK, "the server is read-only", "name the primary in the URL")
+        } else if self.logs_statements {
+            let found = "the binary log holds statements, so the server refuses writes at READ COMMITTED";
+            Finding::fail(CHECK, found, "set binlog_format = ROW or MIXED")
+        } else {
+            Finding::ok(CHECK, "the server takes writes")
+        }
+    }
+
+    /// A payload may take twice its size in a statement.
+    fn packets(&self, payload_max: u64) -> Finding {
+        let needed = payload_max.saturating_mul(2).saturating_add(1 << 20).max(16 << 20);
+        let found = format!("max_allowed_packet is {} bytes", self.packet_max);
+        match self.packet_max as u64 >= needed {
+            true => Finding::ok("packets", found),
+            false => {
+                Finding::warn("packets", found, format!("set it to {needed}: a larger statement ends its connection"))
+            }
+        }
+    }
+}
+
+/// Statements name their indexes, so each missing one is a failure.
+async fn indexes(session: &mut Session<'_>) -> Result<Finding, StoreError> {
+    let Err(error) = session.change(fill!(session.sql.doctor_indexes)).await else {
+        return Ok(Finding::ok("indexes", "all there"));
+    };
+    match answer(&error).filter(|answer| answer.number() == INDEX_MISSING) {
+        Some(missing) => Ok(Finding::fail("indexes", missing.message(), "add it as \"outboxd migrate --print\" shows")),
+        None => Err(error.into()),
+    }
+}
+
+async fn snapshot(session: &mut Session<'_>, longest: Duration) -> Result<Finding, StoreError> {
+    const CHECK: &str = "snapshot";
+    let holder = match session.rows::<SnapshotHolder>(fill!(session.sql.oldest_snapshot)).await {
+        Err(error) if answer(&error).is_some_and(|answer| answer.number() == PRIVILEGE_LACKING) => {
+            return Ok(Finding::ok(CHECK, "not checked: only the PROCESS privilege shows open transactions"));
+        }
+        holders => holders?.pop(),
+    };
+    let Some(holder) = holder else { return Ok(Finding::ok(CHECK, "nobody holds one")) };
+    let found = format!("the oldest is held {}", holder.told());
+    Ok(match holder.age_s > Some(longest.as_secs_f64()) {
+        true => Finding::warn(CHECK, found, "end it (kill CONNECTION): until then each message makes claims slower"),
+        false => Finding::ok(CHECK, found),
+    })
+}

@@ -1,0 +1,33 @@
+//! MySQL and MariaDB, by the same statements.
+//!
+//! An update returns no rows here, so each operation is a short transaction: lock rows, then write them by their ids. Locks
+//! follow the plan, so each statement names its index. An `order by` names the whole index, or MySQL sorts all rows; its
+//! columns are compared with `_binary` texts, or MariaDB does.
+
+mod admin;
+mod claim;
+mod connect;
+mod doctor;
+mod literal;
+mod migrate;
+mod outbox;
+mod sample;
+mod sequels;
+mod session;
+mod turns;
+mod wake;
+
+pub(crate) use connect::{MySql, addresses};
+pub(crate) use doctor::examine;
+pub(crate) use migrate::{check_version, migrate, print};
+
+crate::table::statements! {
+    session due_topics latest claimed claim lease set_aside held renew settle settle_delete
+    has_turn due claim_by_key free_keys add_keys lock_keys first_waiting read_messages read_held
+    lock let_go hold write_turns forget_keys
+    keys depth skip_key resume_key ordered_topics unorder unorder_keys spaced
+    summary list show span stats choose redrive discard retry_now finished purge pause resume oldest_snapshot
+    publish_copy publish_draft save saved may_insert
+    versions applied record lock_migrations
+    doctor_server doctor_rights doctor_indexes
+}

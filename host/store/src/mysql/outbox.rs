@@ -1,0 +1,163 @@
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, Settlement};
+use uuid::Uuid;
+
+use super::MySql;
+use super::literal::{Sql, fill, list};
+use super::sequels::{inserts, missing_insert};
+use super::turns::{Locked, hex, tell_keys};
+use crate::change::{Change, DELETED};
+use crate::claiming::claim;
+use crate::row::{DueRow, fence, milliseconds};
+use crate::sequels::{Sequels, lease_status, saved};
+use crate::told::Told;
+use crate::turns::{end_turns, ended};
+use crate::{Claimed, Due, OnDelivered, OutboxStore, StoreError, Wake};
+
+#[async_trait]
+impl OutboxStore for MySql {
+    async fn due_topics(&self) -> Result<Due, StoreError> {
+        Ok(self.claims.rows::<DueRow>(fill!(self.sql.due_topics)).await?.into_iter().collect())
+    }
+
+    async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
+        claim(self, lanes, lease, lapses_max).await
+    }
+
+    async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
+        let renew = |(lease_id, ids): (Uuid, Sql)| fill!(self.sql.renew, ids, lease_id, milliseconds(lease));
+        let writes = Writes { statements: by_lease(held).map(renew).collect(), ..Writes::default() };
+        self.write_held(held, writes).await
+    }
+
+    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
+        let sequels = Sequels::of(settlements);
+        let statuses = match self.change(settlements, Change::settles(settlements, self.on_delivered)?, &sequels).await
+        {
+            Err(StoreError::Refused(error)) if self.on_delivered == OnDelivered::Delete => {
+                let kept = self.change(settlements, Change::settles(settlements, OnDelivered::Keep)?, &sequels).await?;
+                self.refusals.tell("a delivered message cannot be deleted and is kept", &error);
+                kept
+            }
+            statuses => statuses.map_err(|error| sequels.refusal(error))?,
+        };
+        if end_turns(settlements) || sequels.publishes() {
+            self.signal.raise();
+        }
+        Ok(statuses)
+    }
+
+    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
+        self.change(released, Change::releases(released)?, &Sequels::default()).await
+    }
+
+    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
+        let save = fill!(self.sql.save, held.id.0, held.lease_id.0, checkpoint.to_column());
+        self.checkpoints.change(save).await.map(lease_status)
+    }
+
+    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
+        let mut rows = self.checkpoints.rows(fill!(self.sql.saved, held.id.0, held.lease_id.0)).await?;
+        Ok(saved(rows.pop().map(|(column,)| column)))
+    }
+
+    async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
+        let table = self.table.clone();
+        self.people.run(move |session| Box::pin(missing_insert(session, table))).await
+    }
+
+    async fn wait_for_work(&self, at_most: Duration) -> Wake {
+        if let Some(probe) = &self.probe {
+            probe.ensure(&self.claims, fill!(self.sql.latest), &self.signal);
+        }
+        self.signal.wait(at_most).await
+    }
+}
+
+/// The writes of one transaction on messages under a lease.
+#[derive(Default)]
+struct Writes {
+    /// Each is fenced by its lease id.
+    statements: Vec<Sql>,
+    follow_ups: Vec<(Held, Sql)>,
+    /// The reports to keys.
+    told: HashMap<Held, Told<String>>,
+    /// The ordered topics in which turns end.
+    ended: Vec<Lane>,
+}
+
+impl MySql {
+    async fn change(
+        &self,
+        settlements: &[Settlement],
+        changes: Vec<Change>,
+        sequels: &Sequels,
+    ) -> Result<Vec<LeaseStatus>, StoreError> {
+        let has_keys = settlements.iter().any(|one| one.has_key);
+        let told = changes.iter().filter(|change| has_keys && change.tells_key());
+        let told =
+            told.map(|one| (Held { id: one.id, lease_id: one.lease_id }, Told::of(hex(one.id.0), one))).collect();
+        let held: Vec<Held> = settlements.iter().map(fence).collect();
+        let (statements, follow_ups) = (self.statements(&changes), inserts(&self.sql, sequels));
+        self.write_held(&held, Writes { statements, follow_ups, told, ended: ended(settlements) }).await
+    }
+
+    /// Makes one statement for all changes that are alike.
+    fn statements(&self, changes: &[Change]) -> Vec<Sql> {
+        let alike = grouped(changes.iter().map(|one| {
+            let entry = (one.state != DELETED).then(|| one.entry.text());
+            let is_release = one.entry.result == "released";
+            ((one.lease_id.0, one.state, one.after_ms, one.reason, &one.error, entry, is_release), one.id.0)
+        }));
+        let statements =
+            alike.map(|((lease_id, state, after_ms, reason, error, entry, is_release), ids)| match entry {
+                Some(entry) => fill!(self.sql.settle, ids, lease_id, state, after_ms, reason, error, entry, is_release),
+                None => fill!(self.sql.settle_delete, ids, lease_id),
+            });
+        statements.collect()
+    }
+
+    /// Locks the messages whose lease is held, and writes. It takes one round trip unless there are keys or follow-ups.
+    async fn write_held(&self, held: &[Held], writes: Writes) -> Result<Vec<LeaseStatus>, StoreError> {
+        let locks: Vec<Sql> = by_lease(held).map(|(lease_id, ids)| fill!(self.sql.held, ids, lease_id)).collect();
+        let (writes, silence_max) = (Arc::new(writes), self.silence_max);
+        let written = self.settles.run(move |session| {
+            Box::pin(async move {
+                session.begin(silence_max);
+                locks.into_iter().for_each(|lock| session.queue(lock));
+                let mut found = HashSet::new();
+                if !writes.told.is_empty() || !writes.follow_ups.is_empty() {
+                    let locked: Vec<Locked> = session.send().await?;
+                    found.extend(locked.iter().filter_map(Locked::held));
+                    for (_, insert) in writes.follow_ups.iter().filter(|(held, _)| found.contains(held)) {
+                        session.queue(insert.clone());
+                    }
+                    tell_keys(session, &writes.ended, &locked, |one| writes.told.get(&one.held()?).cloned()).await?;
+                }
+                writes.statements.iter().for_each(|statement| session.queue(statement.clone()));
+                session.commit();
+                found.extend(session.send().await?.iter().filter_map(Locked::held));
+                Ok(found)
+            })
+        });
+        let found = written.await?;
+        Ok(held.iter().map(|one| if found.contains(one) { LeaseStatus::Held } else { LeaseStatus::Lost }).collect())
+    }
+}
+
+/// Lists the ids of each lease. The messages of one claim share theirs.
+fn by_lease(held: &[Held]) -> impl Iterator<Item = (Uuid, Sql)> {
+    grouped(held.iter().map(|one| (one.lease_id.0, one.id.0)))
+}
+
+fn grouped<K: Ord>(ids: impl Iterator<Item = (K, Uuid)>) -> impl Iterator<Item = (K, Sql)> {
+    let mut groups: BTreeMap<K, Vec<Uuid>> = BTreeMap::new();
+    for (group, id) in ids {
+        groups.entry(group).or_default().push(id);
+    }
+    groups.into_iter().map(|(group, ids)| (group, list(ids)))
+}

@@ -1,0 +1,5 @@
+-- The newest applied version, and the oldest version whose binaries work on it.
+select version, works_with
+from {versions}
+order by version desc
+limit 1

@@ -1,0 +1,13 @@
+-- The columns of a message as lease.sql will leave them: ?1 lease id, ?2 largest payload.
+hex(m.id) as id,
+m.topic,
+m.`key`,
+case when length(m.payload) <= ?2 then m.payload end as payload,
+length(m.payload) as payload_bytes,
+m.headers,
+coalesce(timestampdiff(microsecond, '1970-01-01', m.created_at) div 1000, 0) as created_at_ms,
+hex(?1) as lease_id,
+least(m.attempts, 2147483646) + 1 as attempts,
+least(m.lapses, 2147483646) + (m.state = 'processing') as lapses,
+m.state = 'processing' or m.reason <=> 'lapsed' as lapsed,
+coalesce(m.expires_at <= utc_timestamp(6), 0) as expired

@@ -1,0 +1,16 @@
+-- The first due messages of a topic whose keys take turns, each beside its key: ?1 topic, ?2 most messages, ?3 most lost
+-- leases, ?4 has_turn.sql. It locks nothing.
+select
+    m.id,
+    m.`key`,
+    (?4) is true as has_turn,
+    k.topic is null as is_new,
+    k.head is null or k.free_at > utc_timestamp(6) as is_free
+from {table} as m force index (due)
+left join {keys} as k force index (primary) on k.topic = m.topic and k.`key` = m.`key`
+where m.topic = ?1
+    and m.phase = _binary 'live'
+    and m.available_at <= utc_timestamp(6)
+    and m.lapses + (m.state = 'processing') <= ?3
+order by m.topic, m.phase, m.available_at, m.id
+limit ?2

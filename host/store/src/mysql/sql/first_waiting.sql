@@ -1,0 +1,20 @@
+-- The first pending and the first held message of keys: ?1 topic, ?2 keys.
+select
+    k.`key`,
+    (
+        select o.id
+        from {table} as o force index (waiting)
+        where o.`key` = k.`key` and o.topic = k.topic and o.phase = _binary 'live' and o.state = 'pending'
+        order by o.`key`, o.topic, o.phase, o.seq
+        limit 1
+    ) as pending,
+    (
+        select o.id
+        from {table} as o force index (waiting)
+        where o.`key` = k.`key` and o.topic = k.topic and o.phase = _binary 'held'
+        order by o.`key`, o.topic, o.phase, o.seq
+        limit 1
+    ) as held
+from {keys} as k force index (primary)
+where k.topic = ?1
+    and k.`key` in (?2)

@@ -1,0 +1,11 @@
+-- Leases locked messages: ?1 ids, ?2 lease id, ?3 lease in milliseconds. The state comes last, since each assignment
+-- sees those before it.
+update {table} force index (primary)
+set attempts = least(attempts, 2147483646) + 1,
+    lapses = least(lapses, 2147483646) + (state = 'processing'),
+    reason = if(state = 'processing', 'lapsed', reason),
+    last_error = if(state = 'processing', 'a lease was lost without a result', last_error),
+    available_at = utc_timestamp(6) + interval ?3 * 1000 microsecond,
+    lease_id = ?2,
+    state = 'processing'
+where id in (?1)

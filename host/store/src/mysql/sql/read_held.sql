@@ -1,0 +1,8 @@
+-- The first held messages of a key, in the form of read_messages.sql: ?1 topic, ?2 key, ?3 most messages.
+select `key`, hex(id) as id, seq, state, available_at <= utc_timestamp(6) as is_due
+from {table} force index (waiting)
+where `key` = ?2
+    and topic = ?1
+    and phase = _binary 'held'
+order by `key`, topic, phase, seq
+limit ?3

@@ -1,0 +1,5 @@
+-- Makes pending messages due now: ?1 ids. An overdue message keeps its place.
+update {table} force index (primary)
+set available_at = least(available_at, utc_timestamp(6))
+where id in (?1)
+    and state = 'pending'

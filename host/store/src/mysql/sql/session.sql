@@ -1,0 +1,17 @@
+-- Sets a session up, whatever the server's defaults are: ?1 longest statement in milliseconds, ?2 the same in whole
+-- seconds, ?3 longest wait for a lock in seconds, ?4 longest silence in seconds. Only one of the two servers reads each of
+-- the last lines. READ COMMITTED takes no gap locks, which would deadlock relays with each other and with producers.
+set session transaction isolation level read committed;
+set
+    sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION',
+    autocommit = 1,
+    completion_type = 0,
+    sql_safe_updates = 0,
+    sql_big_selects = 1,
+    net_write_timeout = ?2,
+    net_read_timeout = ?2,
+    innodb_lock_wait_timeout = ?3,
+    lock_wait_timeout = ?3,
+    wait_timeout = ?4
+    /*!80000 , max_execution_time = ?1 */
+    /*M! , max_statement_time = ?1 / 1000, in_predicate_conversion_threshold = 0 */

@@ -1,0 +1,17 @@
+-- The topics with due messages that wait only for the spacing of their key's calls, and for how many milliseconds.
+select k.topic, timestampdiff(microsecond, utc_timestamp(6), min(k.free_at)) div 1000 as wait_ms
+from {keys} as k
+where k.is_free = 1
+    and k.free_at > utc_timestamp(6)
+    and k.cause = 'rate'
+    and (
+        select 1
+        from {table} as o force index (waiting)
+        where o.`key` = k.`key`
+            and o.topic = k.topic
+            and o.state in ('pending', 'held')
+            and o.available_at <= utc_timestamp(6)
+        limit 1
+    )
+    and not exists (select 1 from {control} as c where c.topic = k.topic and c.`key` = '' and c.paused_at is not null)
+group by k.topic

@@ -1,0 +1,10 @@
+-- The number of delivered messages, at most ?1, the lowest place of those that were delivered first, and the highest place.
+select
+    (select count(*) from (select 1 from {table} force index (ended) where phase = 'delivered' limit ?1) as counted),
+    (
+        select coalesce(min(seq), 0)
+        from (
+            select seq from {table} force index (ended) where phase = _binary 'delivered' order by phase, ended_at limit 1000
+        ) as oldest
+    ),
+    (select coalesce(max(seq), 0) from {table})

@@ -1,0 +1,74 @@
+-- The numbers of each topic: ?1 most delivered messages to count, ?2 the condition of a sample of places, ?3 the number of
+-- messages that each one in the sample stands for. The last error is the one that was written last, by the times in the
+-- history.
+select
+    t.*,
+    ?3 > 1 as delivered_is_estimate,
+    (select f.last_error from {table} as f where f.id = unhex(right(t.failed_last, 32))) as last_error
+from (
+    select
+        topic,
+        max(pending) as pending,
+        max(processing) as processing,
+        max(held) as held,
+        max(dead) as dead,
+        max(discarded) as discarded,
+        max(oldest_due_ms) as oldest_due_ms,
+        max(failed_last) as failed_last,
+        max(delivered) as delivered,
+        max(blocked_keys) as blocked_keys,
+        max(resting_keys) as resting_keys,
+        max(paused) as paused
+    from (
+        select
+            topic,
+            count(state = 'pending' or null) as pending,
+            count(state = 'processing' or null) as processing,
+            count(state = 'held' or null) as held,
+            count(state = 'dead' or null) as dead,
+            count(state = 'dead' and reason = 'discarded' or null) as discarded,
+            timestampdiff(
+                microsecond, min(case when phase = 'live' and available_at <= utc_timestamp(6) then available_at end), utc_timestamp(6)
+            ) div 1000 as oldest_due_ms,
+            max(case when last_error is not null then concat(
+                lpad(coalesce(json_extract(history, concat('$[', greatest(json_length(history), 1) - 1, '].at_ms')), 0), 20, '0'),
+                hex(id)
+            ) end) as failed_last,
+            0 as delivered,
+            0 as blocked_keys,
+            0 as resting_keys,
+            0 as paused
+        from {table} force index (ended)
+        where phase in ('live', 'held', 'dead')
+        group by topic
+        union all
+        select topic, 0, 0, 0, 0, 0, null, null, count(*), 0, 0, 0
+        from (select topic from {table} force index (ended) where phase = 'delivered' order by ended_at desc limit ?1) as latest
+        group by topic
+        union all
+        select topic, 0, 0, 0, 0, 0, null, null, count(*) * ?3, 0, 0, 0
+        from {table} force index (published)
+        where (?2)
+            and phase = 'delivered'
+        group by topic
+        union all
+        select
+            k.topic, 0, 0, 0, 0, 0, null, null, 0,
+            -- The head is dead, or was deleted.
+            count(k.head is not null and (m.phase in ('live', 'held')) is not true or null),
+            -- A key whose calls are only spaced does not count as resting, nor does a blocked one.
+            count(k.free_at > utc_timestamp(6) and k.cause <> 'rate' and not m.state <=> 'dead' or null),
+            0
+        from {keys} as k
+        left join {table} as m on m.id = k.head
+        group by k.topic
+        union all
+        select topic, 0, 0, 0, 0, 0, null, null, 0, 0, 0, 1
+        from {control}
+        where `key` = ''
+            and paused_at is not null
+    ) as part
+    group by topic
+) as t
+where t.pending + t.processing + t.held + t.dead + t.delivered + t.paused > 0
+order by t.topic

@@ -1,0 +1,7 @@
+-- The applied migrations, and the binaries that the schema still works with.
+create table if not exists {versions} (
+    version integer primary key,
+    -- The oldest schema version whose binaries work on this one.
+    works_with integer not null,
+    applied_at datetime(6) not null default (utc_timestamp(6))
+) engine = InnoDB

@@ -1,0 +1,280 @@
+//! The turns of keys. A transaction locks keys, then reads their messages, lets the rule decide, and writes.
+//!
+//! Settles lock their messages first and wait for the keys. All locks after that of a key skip what is locked.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use outboxd_core::{Held, KEY_FAILURES_MAX, Lane, LeaseId, MessageId, Order};
+use serde_json::json;
+use uuid::Uuid;
+
+use super::Statements;
+use super::literal::{Sql, fill, list};
+use super::session::Session;
+use crate::from_row::from_row;
+use crate::told::{StoredKey, Told};
+use crate::turns::{KeyChange, KeyRow, Look, arrange, keys_max, per_key_max, window};
+
+/// The most free keys of a topic that one look reads, so that its statements fit into a packet.
+const FREE_KEYS_MAX: i64 = 1000;
+
+/// A key as it is stored: a producer may have written bytes that are not UTF-8.
+type Name = Vec<u8>;
+
+/// A key, its first pending message and its first held one.
+pub(super) type FirstWaiting = (Name, Option<Uuid>, Option<Uuid>);
+
+from_row! {
+    /// A due message, beside its key.
+    pub(super) struct DueMessage {
+        pub(super) id: Uuid,
+        key: Option<Name>,
+        pub(super) has_turn: bool,
+        /// The key has no row yet.
+        is_new: bool,
+        /// The key has no head, or rests.
+        is_free: bool,
+    }
+}
+
+from_row! {
+    /// A message that this transaction has locked.
+    pub(super) struct Locked {
+        pub(super) id: Uuid,
+        lease_id: Option<Uuid> = None,
+        topic: Vec<u8>,
+        key: Option<Name>,
+    }
+}
+
+from_row! {
+    struct LockedKey {
+        key: Name,
+        head: Option<String>,
+        turns: String,
+        free_at: i64,
+        now: i64,
+        failures: i64,
+        cause: Option<String>,
+    }
+}
+
+from_row! {
+    struct KeyMessage {
+        key: Option<Name>,
+        id: String,
+        seq: i64,
+        state: String,
+        is_due: bool,
+    }
+}
+
+/// The keys of one topic that are to be arranged.
+#[derive(Default)]
+struct Asked {
+    keys: BTreeSet<Name>,
+    due: Vec<Uuid>,
+    told: HashMap<String, Told<String>>,
+}
+
+/// Reads the first due messages of a lane.
+pub(super) async fn due(
+    session: &mut Session<'_>,
+    lane: &Lane,
+    window: i64,
+    lapses_max: u32,
+) -> sqlx::Result<Vec<DueMessage>> {
+    if window == 0 {
+        return Ok(Vec::new());
+    }
+    session.rows(fill!(session.sql.due, lane.topic, window, lapses_max, has_turn(session.sql, lane))).await
+}
+
+pub(super) fn has_turn(sql: &Statements, lane: &Lane) -> Sql {
+    fill!(sql.has_turn, matches!(lane.order, Order::ByKey { .. }), KEY_FAILURES_MAX)
+}
+
+/// Arranges the free keys of these lanes, and the keys of their due messages. Answers how many it changed.
+pub(super) async fn look_at(session: &mut Session<'_>, lanes: &[Lane], look: Look) -> sqlx::Result<u64> {
+    let (sql, mut changed) = (session.sql, 0);
+    for lane in lanes {
+        let (mut asked, mut new) = (Asked::default(), BTreeSet::new());
+        for message in due(session, lane, window(lanes, look), u32::MAX).await? {
+            let Some(key) = message.key.filter(|_| look == Look::Idle || message.is_free) else { continue };
+            if message.is_new {
+                new.insert(key.clone());
+            }
+            asked.keys.insert(key);
+            asked.due.push(message.id);
+        }
+        if !new.is_empty() {
+            session.queue(fill!(sql.add_keys, list(new.iter().map(|key| fill!("(?1, ?2)", lane.topic, key)))));
+        }
+        let free = fill!(sql.free_keys, lane.topic, keys_max(lanes).min(FREE_KEYS_MAX));
+        asked.keys.extend(session.column::<Name>(free).await?);
+        changed += arrange_keys(session, lane.topic.as_bytes(), lanes, look, asked).await?;
+    }
+    Ok(changed)
+}
+
+/// Applies the reports of messages to their keys, and gives the turns that end in `lanes` to the next messages. It must
+/// run before an ended message is deleted.
+pub(super) async fn tell_keys(
+    session: &mut Session<'_>,
+    lanes: &[Lane],
+    messages: &[Locked],
+    told: impl Fn(&Locked) -> Option<Told<String>>,
+) -> sqlx::Result<()> {
+    let mut topics: BTreeMap<Vec<u8>, Asked> = BTreeMap::new();
+    for message in messages {
+        let (Some(key), Some(told)) = (&message.key, told(message)) else { continue };
+        let asked = topics.entry(message.topic.clone()).or_default();
+        asked.keys.insert(key.clone());
+        asked.told.insert(told.id.clone(), told);
+    }
+    for (topic, asked) in topics {
+        arrange_keys(session, &topic, lanes, Look::Ended, asked).await?;
+    }
+    Ok(())
+}
+
+async fn arrange_keys(
+    session: &mut Session<'_>,
+    topic: &[u8],
+    lanes: &[Lane],
+    look: Look,
+    Asked { keys, due, told }: Asked,
+) -> sqlx::Result<u64> {
+    if keys.is_empty() {
+        return Ok(0);
+    }
+    let skip = fill!(if told.is_empty() { "skip locked" } else { "" });
+    let mut keys: Vec<LockedKey> = session.rows(fill!(session.sql.lock_keys, topic, list(keys), skip)).await?;
+    keys.retain(|key| told.is_empty() || key.turns().iter().any(|id| told.contains_key(id)));
+    if keys.is_empty() {
+        return Ok(0);
+    }
+    let lane = lanes.iter().find(|lane| lane.topic.as_bytes() == topic).map(std::slice::from_ref).unwrap_or_default();
+    let messages = read_messages(session, topic, lane, &keys, due).await?;
+    let places: HashMap<&Name, usize> = keys.iter().enumerate().map(|(place, key)| (&key.key, place)).collect();
+    let beside = messages.into_iter().filter_map(|one| Some((*places.get(one.key.as_ref()?)?, Some(one))));
+    let rows = (0..keys.len()).map(|place| (place, None)).chain(beside);
+    let rows = rows.map(|(place, message)| keys[place].row(place, message)).collect();
+    let mut changes = arrange(rows, lane, look, &told);
+    let changed = write_messages(session, &mut changes).await?;
+    write_keys(session, topic, &keys, changes);
+    Ok(changed)
+}
+
+/// Reads the messages that are due or have a turn, and the first that wait if the topic has a lane.
+async fn read_messages(
+    session: &mut Session<'_>,
+    topic: &[u8],
+    lane: &[Lane],
+    keys: &[LockedKey],
+    mut ids: Vec<Uuid>,
+) -> sqlx::Result<Vec<KeyMessage>> {
+    let (sql, per_key) = (session.sql, per_key_max(lane));
+    ids.extend(keys.iter().flat_map(LockedKey::turns).filter_map(|id| unhex(&id)));
+    if !lane.is_empty() {
+        let first = fill!(sql.first_waiting, topic, list(keys.iter().map(|key| &key.key)));
+        for (key, pending, held) in session.rows::<FirstWaiting>(first).await? {
+            ids.extend(pending.into_iter().chain(held));
+            if held.is_some() && per_key > 1 {
+                session.queue(fill!(sql.read_held, topic, key, per_key));
+            }
+        }
+    }
+    session.rows(fill!(sql.read_messages, list(ids))).await
+}
+
+/// Lets messages go and holds others. If a message that was to get its turn is locked, its key gets no head, and a later
+/// look tries again. Answers for how many keys no message was locked.
+async fn write_messages(session: &mut Session<'_>, changes: &mut [KeyChange]) -> sqlx::Result<u64> {
+    let sql = session.sql;
+    let ids: Vec<Uuid> =
+        changes.iter().flat_map(|one| one.given.iter().chain(&one.held)).filter_map(|id| unhex(id)).collect();
+    if ids.is_empty() {
+        return Ok(changes.len() as u64);
+    }
+    let lock = fill!(sql.lock, list(ids), list(["pending", "processing", "held"]), fill!("skip locked"));
+    let ours: HashSet<String> = session.column(lock).await?.into_iter().map(hex).collect();
+    let (mut given, mut held, mut whole) = (Vec::new(), Vec::new(), 0);
+    for change in changes {
+        if change.given.iter().any(|id| !ours.contains(id)) {
+            change.key.head = None;
+            change.key.turns.retain(|id| ours.contains(id) || !change.given.contains(id));
+        }
+        whole += u64::from(change.given.iter().chain(&change.held).all(|id| ours.contains(id)));
+        given.extend(change.given.iter().filter(|id| ours.contains(*id)).map(|id| unhex(id)));
+        held.extend(change.held.iter().filter(|id| ours.contains(*id)).map(|id| unhex(id)));
+    }
+    for (statement, ids) in [(&sql.let_go, given), (&sql.hold, held)] {
+        if !ids.is_empty() {
+            session.queue(fill!(statement, list(ids)));
+        }
+    }
+    Ok(whole)
+}
+
+fn write_keys(session: &mut Session<'_>, topic: &[u8], keys: &[LockedKey], changes: Vec<KeyChange>) {
+    const ROW: &str = "(?1, ?2, ?3, ?4, timestamp '1970-01-01 00:00:00' + interval ?5 * 1000 microsecond, ?6, ?7)";
+    let (mut over, mut rows) = (Vec::new(), Vec::new());
+    for change in changes {
+        let Ok(name) = change.place.parse().map(|place: usize| &keys[place].key) else { continue };
+        let StoredKey { head, turns, free_at, failures, cause } = change.key;
+        let (head, turns) = (head.as_deref().and_then(unhex), json!(turns).to_string());
+        match change.is_over {
+            true => over.push(name),
+            false => rows.push(fill!(ROW, topic, name, head, turns, free_at, failures, cause)),
+        }
+    }
+    if !rows.is_empty() {
+        session.queue(fill!(session.sql.write_turns, list(rows)));
+    }
+    if !over.is_empty() {
+        session.queue(fill!(session.sql.forget_keys, topic, list(over)));
+    }
+}
+
+impl Locked {
+    pub(super) fn held(&self) -> Option<Held> {
+        Some(Held { id: MessageId(self.id), lease_id: LeaseId(self.lease_id?) })
+    }
+}
+
+impl LockedKey {
+    /// The head and all messages with a turn.
+    fn turns(&self) -> Vec<String> {
+        let mut turns: Vec<String> = serde_json::from_str(&self.turns).unwrap_or_default();
+        turns.extend(self.head.clone());
+        turns
+    }
+
+    fn row(&self, place: usize, message: Option<KeyMessage>) -> KeyRow {
+        KeyRow {
+            lane: 0,
+            place: place.to_string(),
+            version: String::new(),
+            head: self.head.clone(),
+            turns: self.turns.clone(),
+            free_at: self.free_at,
+            now: self.now,
+            failures: self.failures,
+            cause: self.cause.clone(),
+            seq: message.as_ref().map(|one| one.seq),
+            is_due: message.as_ref().map(|one| one.is_due),
+            state: message.as_ref().map(|one| one.state.clone()),
+            id: message.map(|one| one.id),
+        }
+    }
+}
+
+/// An id as the server's `hex()` writes it.
+pub(super) fn hex(id: Uuid) -> String {
+    format!("{:X}", id.simple())
+}
+
+pub(super) fn unhex(id: &str) -> Option<Uuid> {
+    id.parse().ok()
+}

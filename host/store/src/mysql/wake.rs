@@ -1,0 +1,43 @@
+//! Finds new messages by asking for the latest ones, since the server sends no notifications.
+
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use tokio_util::task::AbortOnDropHandle;
+
+use super::connect::Group;
+use super::literal::Sql;
+use crate::wake::Signal;
+
+/// The pause between two questions. A message waits half of it on average.
+const PAUSE: Duration = Duration::from_millis(60);
+
+/// The pause after an error, and the longest one after a slow answer.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// The task that asks. It starts with the first wait, so that only relays have one.
+#[derive(Default)]
+pub(super) struct Probe(OnceLock<AbortOnDropHandle<()>>);
+
+impl Probe {
+    pub(super) fn ensure(&self, group: &Arc<Group>, latest: Sql, signal: &Arc<Signal>) {
+        self.0.get_or_init(|| AbortOnDropHandle::new(tokio::spawn(ask(group.clone(), latest, signal.clone()))));
+    }
+}
+
+async fn ask(group: Arc<Group>, latest: Sql, signal: Arc<Signal>) {
+    let mut known: Option<Vec<(i64,)>> = None;
+    loop {
+        let asked = Instant::now();
+        // The relay's own statements meet the same error, and report it.
+        let Ok(found) = group.rows(latest.clone()).await else {
+            tokio::time::sleep(PAUSE_MAX).await;
+            continue;
+        };
+        if known.is_none_or(|known| found.iter().any(|place| !known.contains(place))) {
+            signal.raise();
+        }
+        known = Some(found);
+        tokio::time::sleep((5 * asked.elapsed()).clamp(PAUSE, PAUSE_MAX)).await;
+    }
+}

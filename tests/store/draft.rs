@@ -1,0 +1,68 @@
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use outboxd_client::NewMessage;
+use outboxd_store::MemoryMessage;
+
+/// A message to publish.
+#[derive(Clone, Debug)]
+pub struct Draft(MemoryMessage);
+
+pub fn draft(topic: &str) -> Draft {
+    Draft(MemoryMessage { topic: topic.into(), payload: b"{}".to_vec(), ..MemoryMessage::default() })
+}
+
+impl Draft {
+    pub fn payload(mut self, payload: impl Into<Vec<u8>>) -> Self {
+        self.0.payload = payload.into();
+        self
+    }
+
+    pub fn key(mut self, key: &str) -> Self {
+        self.0.key = Some(key.into());
+        self
+    }
+
+    pub fn headers(mut self, headers: &[(&str, &str)]) -> Self {
+        self.0.headers =
+            headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect::<BTreeMap<_, _>>();
+        self
+    }
+
+    pub fn dedup_key(mut self, dedup_key: &str) -> Self {
+        self.0.dedup_key = Some(dedup_key.into());
+        self
+    }
+
+    pub fn delay(mut self, delay: Duration) -> Self {
+        self.0.delay = delay;
+        self
+    }
+
+    pub fn expires(mut self, expires: Duration) -> Self {
+        self.0.expires = Some(expires);
+        self
+    }
+
+    pub fn in_memory(self) -> MemoryMessage {
+        self.0
+    }
+
+    pub fn new_message(self) -> NewMessage {
+        let MemoryMessage { topic, key, payload, headers, dedup_key, delay, expires, .. } = self.0;
+        let mut message = NewMessage::from_json(topic, String::from_utf8(payload).expect("text")).delay(delay);
+        if let Some(key) = key {
+            message = message.key(key);
+        }
+        for (name, value) in headers {
+            message = message.header(name, value);
+        }
+        if let Some(dedup_key) = dedup_key {
+            message = message.dedup_key(dedup_key);
+        }
+        if let Some(expires) = expires {
+            message = message.expires(expires);
+        }
+        message
+    }
+}

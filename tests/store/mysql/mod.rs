@@ -1,0 +1,62 @@
+/// URLs, users, TLS, and settings of the server.
+mod connecting;
+/// Locks, deadlocks, and servers and relays that freeze or die.
+mod faults;
+/// The rows that statements read.
+mod planner;
+/// `outbox_publish`, and texts that the server would change.
+mod publish;
+/// Migrations without a transaction.
+mod schema;
+
+use std::time::{Duration, Instant};
+
+use outboxd_core::{LeaseStatus, Transition};
+use outboxd_store::{Finding, StoreOptions, Verdict, examine};
+use sqlx::{AssertSqlSafe, MySqlConnection, Row};
+
+use crate::backend::{TOPIC, TestStore, draft};
+use crate::keys::BLOCK;
+
+/// The name of a store's database.
+fn database(store: &TestStore) -> &str {
+    store.options.url.split(['/', '?']).nth(3).expect("a name")
+}
+
+async fn run(connection: &mut MySqlConnection, sql: &str) {
+    sqlx::raw_sql(AssertSqlSafe(sql)).execute(connection).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+}
+
+/// The last column of each row, as text.
+async fn texts(connection: &mut MySqlConnection, sql: &str) -> Vec<String> {
+    let rows = sqlx::raw_sql(AssertSqlSafe(sql)).fetch_all(connection).await.expect(sql);
+    rows.iter().map(|row| row.get_unchecked(row.len() - 1)).collect()
+}
+
+async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !holds().await {
+        assert!(Instant::now() < deadline, "waited in vain until {what}");
+        // The server refreshes its list of transactions only after a tenth of a second without a reader.
+        tokio::time::sleep(Duration::from_millis(150)).await;
+    }
+}
+
+/// Publishes, claims and settles a message of an ordered key.
+async fn goes_round(store: &TestStore) {
+    store.publish_one(draft(TOPIC).key("k")).await;
+    let claims = store.claim_by_key(9, BLOCK).await;
+    assert_eq!(store.settle_one(&claims[0], Transition::Delivered).await, LeaseStatus::Held);
+}
+
+/// The findings of doctor that are not ok.
+async fn complaints(options: &StoreOptions, snapshot_max: Duration) -> Vec<Finding> {
+    let findings = examine(options, snapshot_max).await.expect("a valid URL");
+    findings.into_iter().filter(|finding| finding.verdict != Verdict::Ok).collect()
+}
+
+/// The failures that doctor finds, each on a line.
+async fn failures(options: &StoreOptions) -> String {
+    let failures = complaints(options, Duration::MAX).await.into_iter().filter(|one| one.verdict == Verdict::Fail);
+    failures.map(|one| format!("{}: {}\n", one.check, one.found)).collect()
+}

@@ -1,0 +1,75 @@
+use std::process::Command;
+
+use outboxd_store::{Printed, StoreOptions, TableName, check_version, migrate, print_migrations};
+use outboxd_test_support::mysql::TestMySql;
+
+use super::{database, goes_round, texts};
+use crate::backend::{TOPIC, TestStore};
+
+/// Opens a store on a table that was not migrated yet.
+async fn of_table(store: TestStore, table: &str) -> TestStore {
+    store.reconnect(|options| options.table = TableName::parse(table).unwrap()).await
+}
+
+async fn is_whole(store: &TestStore) {
+    check_version(&store.options).await.unwrap();
+    goes_round(store).await;
+    store.execute(&format!("begin; call {}_publish('{TOPIC}', '1'); commit", store.options.table)).await.unwrap();
+    store.claim_one().await;
+}
+
+/// docs/operations.md: "A migration that breaks off can be run again"
+#[tokio::test]
+async fn a_migration_that_broke_off_after_any_statement_can_be_run_again() {
+    let mut store = TestStore::mysql().await;
+    let printed = |store: &TestStore| print_migrations(&store.options, Printed::Statements).unwrap();
+    let steps = printed(&store).split(";\n\n").count();
+    assert!(steps > 5);
+
+    for done in 1..=steps {
+        store = of_table(store, &format!("half{done}")).await;
+        let begun = printed(&store).split(";\n\n").take(done).collect::<Vec<_>>().join(";\n");
+        store.execute(&begun).await.unwrap();
+
+        assert_eq!(migrate(&store.options).await.unwrap().from == 0, done < steps);
+
+        is_whole(&store).await;
+    }
+}
+
+#[tokio::test]
+async fn the_printed_migration_runs_in_the_command_line_client() {
+    let store = of_table(TestStore::mysql().await, "by_hand").await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, print_migrations(&store.options, Printed::Transaction).unwrap()).unwrap();
+
+    let mut client = Command::new("mariadb");
+    client.args(["--no-defaults", "--user=root", "--socket"]).arg(TestMySql::shared().socket()).arg(database(&store));
+    let output = client.stdin(file.reopen().unwrap()).output().unwrap();
+
+    assert!(output.status.success(), "{output:?}");
+    is_whole(&store).await;
+}
+
+#[tokio::test]
+async fn somebody_elses_table_is_refused_and_nothing_is_made() {
+    let store = TestStore::mysql().await;
+    store.execute("create table events (id int primary key, topic text, payload text)").await.unwrap();
+    let options = StoreOptions { table: TableName::parse("events").unwrap(), ..store.options.clone() };
+
+    let error = migrate(&options).await.unwrap_err().to_string();
+
+    assert!(error.contains("outboxd did not make it"), "{error}");
+    assert_eq!(texts(&mut store.mysql_connection().await, "show tables like 'events%'").await, ["events"]);
+}
+
+#[tokio::test]
+async fn the_table_may_lie_in_another_database_than_the_urls() {
+    let other = TestStore::mysql().await;
+    let store = of_table(TestStore::mysql().await, &format!("{}.second", database(&other))).await;
+
+    migrate(&store.options).await.unwrap();
+
+    is_whole(&store).await;
+    assert_eq!(texts(&mut other.mysql_connection().await, "select count(*) from second").await, ["2"]);
+}

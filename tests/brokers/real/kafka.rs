@@ -3,6 +3,7 @@ use std::net::TcpListener;
 
 use outboxd::brokers::Protocol::Kafka;
 use outboxd_test_support::proxy::Proxy;
+use outboxd_test_support::tools::tool;
 use rdkafka::types::RDKafkaApiKey::Produce;
 use rdkafka::types::RDKafkaRespErr::*;
 
@@ -18,7 +19,7 @@ super::as_every_broker!(Kafka);
 
 #[test]
 fn the_first_screen_of_the_manual_brings_a_message_to_kafka() {
-    let Some(peer) = Peer::start(Kafka) else { return };
+    let Some(peer) = tool("kcat").and_then(|_| Peer::start(Kafka)) else { return };
     let page = include_str!("../../../docs/brokers.md").replace("127.0.0.1:9092", &format!("127.0.0.1:{}", peer.port));
     let script = page.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
     let script = format!("outboxd() {{ {:?} \"$@\"; }}\numask 022\n{script}", env!("CARGO_BIN_EXE_outboxd"));
@@ -88,16 +89,18 @@ fn a_message_dies_only_if_kafka_refuses_it_alone() {
 }
 
 #[test]
-fn a_producer_with_a_fatal_error_is_replaced() {
-    let Some(peer) = Peer::start(Kafka) else { return };
-    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
-    let relay = stage.relay();
-    peer.mock().cluster().request_errors(Produce, &[RD_KAFKA_RESP_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER]);
+fn a_producer_that_is_fenced_or_out_of_step_is_replaced() {
+    for error in [RD_KAFKA_RESP_ERR_PRODUCER_FENCED, RD_KAFKA_RESP_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER] {
+        let Some(peer) = Peer::start(Kafka) else { return };
+        let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+        let relay = stage.relay();
+        peer.mock().cluster().request_errors(Produce, &[error]);
 
-    let id = stage.deliver(&topic);
+        let id = stage.deliver(&topic);
 
-    relay.wait_for_log("the connection was lost");
-    assert!(peer.ids(&topic).contains(&id));
+        relay.wait_for_log("works again");
+        assert!(peer.ids(&topic).contains(&id));
+    }
 }
 
 #[test]

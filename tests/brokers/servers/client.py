@@ -2,34 +2,48 @@
 
 import asyncio
 import json
-import subprocess
+import signal
 import sys
 from contextlib import closing
 from typing import Any
 
+Record = Any
 Stored = dict[str, Any]
+SECONDS_MAX = 120
 USER = "admin"
 PASSWORD = "admin-password"
 
 
 def kafka(port: int, verb: str, topic: str) -> list[Stored]:
-    from kafka.admin import KafkaAdminClient
-    from kafka.partitioner.default import murmur2
+    from kafka import KafkaAdminClient, KafkaConsumer
+    from kafka.structs import TopicPartition
 
     if verb == "create":
         with closing(KafkaAdminClient(bootstrap_servers=f"127.0.0.1:{port}")) as admin:
             topics: Any = {topic: {"num_partitions": 3, "replication_factor": 1}}
             admin.create_topics(topics)
         return []
-    command = ["kcat", "-C", "-b", f"127.0.0.1:{port}", "-t", topic, "-e", "-J", "-X", "fetch.wait.max.ms=50"]
-    lines = subprocess.run(command, check=True, stdout=subprocess.PIPE, timeout=60).stdout.splitlines()
-    stored: list[Stored] = []
-    for record in map(json.loads, lines):
-        headers = dict(zip(record["headers"][::2], record["headers"][1::2], strict=True))
-        key = record["key"]
-        more = {"partition": record["partition"], "java_hash": murmur2((key or "").encode()) & 0x7FFFFFFF}
-        stored.append(message(headers.pop("outboxd-id"), key, headers, record["payload"], more))
-    return stored
+    # The mock answers the greeting of newer versions wrongly.
+    consumer: Any = KafkaConsumer(
+        bootstrap_servers=f"127.0.0.1:{port}", auto_offset_reset="earliest", fetch_max_wait_ms=100, api_version=(2, 1)
+    )
+    with closing(consumer):
+        partitions = [TopicPartition(topic, number) for number in consumer.partitions_for_topic(topic)]
+        consumer.assign(partitions)
+        stored: list[Stored] = []
+        # Each fetch tells the true end. tansu's list of offsets leaves out most of the last batch.
+        while any(consumer.position(partition) != consumer.highwater(partition) for partition in partitions):
+            stored += [kafka_message(record) for batch in consumer.poll(timeout_ms=200).values() for record in batch]
+        return stored
+
+
+def kafka_message(record: Record) -> Stored:
+    from kafka.partitioner.default import murmur2
+
+    headers = {name: value.decode() for name, value in record.headers}
+    key, body = (None if data is None else data.decode() for data in (record.key, record.value))
+    more = {"partition": record.partition, "java_hash": murmur2(record.key or b"") & 0x7FFFFFFF}
+    return message(headers.pop("outboxd-id"), key, headers, body, more)
 
 
 def amqp(port: int, verb: str, queue: str) -> list[Stored]:
@@ -74,8 +88,7 @@ def redis(port: int, _verb: str, stream: str) -> list[Stored]:
     entries: Any = Redis("127.0.0.1", port, decode_responses=True).xrange(stream)
     stored: list[Stored] = []
     for _, fields in entries:
-        more = {"fields": list(fields)}
-        stored.append(message(fields.pop("id"), fields.pop("key", None), fields, fields.pop("payload"), more))
+        stored.append(message(fields.pop("id"), fields.pop("key", None), fields, fields.pop("payload"), {}))
     return stored
 
 
@@ -84,6 +97,7 @@ def message(id_: str, key: str | None, headers: dict[str, str], body: str | None
 
 
 if __name__ == "__main__":
+    signal.alarm(SECONDS_MAX)
     protocol, port, verb, destination = sys.argv[1:]
     clients = {"kafka": kafka, "amqp": amqp, "nats": nats, "redis": redis}
     print(json.dumps(clients[protocol](int(port), verb, destination)))

@@ -70,7 +70,6 @@ impl Peer {
     }
 
     pub fn of(protocol: Protocol, server: Server) -> Option<Peer> {
-        tool("kcat")?;
         let port = match &server {
             Server::Mock(mock) => mock.port(),
             Server::RabbitMq(rabbitmq) => rabbitmq.server.port,

@@ -1,6 +1,8 @@
 //! Kafka, by librdkafka: an idempotent producer with `acks=all`. It makes batches, follows leaders and keeps its
 //! connections by itself.
 
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
 use async_trait::async_trait;
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -121,8 +123,7 @@ impl Connection for Kafka {
     }
 
     fn is_lost(&self) -> bool {
-        let mut producers = self.single.get().into_iter().chain([&self.batching]);
-        producers.any(|producer| producer.client().client().fatal_error().is_some())
+        self.batching.is_spent() || self.single.get().is_some_and(Producer::is_spent)
     }
 }
 
@@ -130,6 +131,10 @@ struct Producer {
     /// None only while this is dropped.
     client: Option<FutureProducer<Listener>>,
     trouble: watch::Sender<Trouble>,
+    confirmed: AtomicU64,
+    /// The cluster may have forgotten or fenced this producer's id. librdkafka does not always ask for a new one, and
+    /// every later message would fail.
+    is_stuck: AtomicBool,
 }
 
 /// The errors that librdkafka reports apart from any message.
@@ -149,7 +154,7 @@ impl Producer {
             }
             error => SendError::Unavailable(error.to_string()),
         })?;
-        Ok(Producer { client: Some(client), trouble })
+        Ok(Producer { client: Some(client), trouble, confirmed: AtomicU64::new(0), is_stuck: AtomicBool::new(false) })
     }
 
     fn client(&self) -> &FutureProducer<Listener> {
@@ -163,8 +168,23 @@ impl Producer {
         }
         let (topic, key, payload) = (&message.destination, message.key.as_deref(), message.body.as_deref());
         let record = FutureRecord { key, payload, ..FutureRecord::to(topic).headers(headers) };
-        let delivered = self.client().send(record, std::time::Duration::ZERO).await;
-        delivered.map(drop).map_err(|(error, _)| self.judge(&error).at(format_args!("topic {topic:?}")))
+        let confirmed_before = self.confirmed.load(Ordering::Relaxed);
+        let Err((error, _)) = self.client().send(record, std::time::Duration::ZERO).await else {
+            self.confirmed.fetch_add(1, Ordering::Relaxed);
+            return Ok(());
+        };
+        let is_stuck = match error.rdkafka_error_code() {
+            Some(Code::ProducerFenced | Code::InvalidProducerEpoch | Code::UnknownProducerId) => true,
+            // A single partition is to blame if other messages passed meanwhile.
+            Some(Code::MessageTimedOut) => self.confirmed.load(Ordering::Relaxed) == confirmed_before,
+            _ => false,
+        };
+        self.is_stuck.fetch_or(is_stuck, Ordering::Relaxed);
+        Err(self.judge(&error).at(format_args!("topic {topic:?}")))
+    }
+
+    fn is_spent(&self) -> bool {
+        self.is_stuck.load(Ordering::Relaxed) || self.client().client().fatal_error().is_some()
     }
 
     fn judge(&self, error: &KafkaError) -> SendError {

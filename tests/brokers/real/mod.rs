@@ -1,6 +1,7 @@
-//! Tests with servers. `each.rs`, `logins.rs` and `storm.rs` hold the behaviours of all brokers.
+//! Tests with servers. `each.rs`, `events.rs`, `logins.rs` and `storm.rs` hold the behaviours of all brokers.
 
 mod each;
+mod events;
 mod kafka;
 mod logins;
 mod nats;
@@ -18,6 +19,7 @@ macro_rules! as_every_broker {
             each::a_cut_between_send_and_confirmation_repeats_the_id_at_most,
             each::a_message_without_the_right_waits_and_others_pass,
             each::a_private_address_is_not_dialled_unless_it_is_allowed,
+            events::a_cloudevent_arrives_as_the_binding_says,
             logins::certificates_and_passwords_are_checked
         );
 

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# What the clients' tests share: a PostgreSQL of their own on a Unix socket, as an unprivileged user, and a SQLite file. Each has
-# the table `outbox` and the table $ODD_TABLE. Who sources this gets PGHOST, PGUSER, POSTGRES_URL, SQLITE_FILE, OUTBOXD and PUBLISH_PAGE.
+# The databases of the clients' tests: PostgreSQL and MariaDB (or the MySQL that OUTBOXD_TEST_MYSQLD names) on Unix sockets, as an
+# unprivileged user, and a SQLite file. Each has the table `outbox` and one with an odd name. Tests read the variables exported below.
 
 OUTBOXD="${OUTBOXD:-${CARGO_TARGET_DIR:-$HOME/.cache/outboxd/target}/debug/outboxd}"
 [ -x "$OUTBOXD" ] || { echo "there is no $OUTBOXD: run cargo build, or set OUTBOXD to the program" >&2 && exit 1; }
@@ -18,8 +18,24 @@ if [ "$(id -u)" = 0 ]; then
     as=(setpriv --reuid=65534 --regid=65534 --clear-groups)
     chown 65534:65534 "$folder"
 fi
-server=
-trap 'if [ -n "$server" ]; then kill -QUIT "$server" && wait "$server"; fi 2>/dev/null || true; rm -rf "$folder"' EXIT
+servers=()
+trap '{ kill -QUIT "${servers[@]}" && wait "${servers[@]}"; } 2>/dev/null || true; rm -rf "$folder"' EXIT
+
+export MYSQL_SOCKET="$folder/mysql.sock"
+(
+    cd "$folder" || exit
+    options=(--no-defaults --datadir="$folder/mysql" --tmpdir="$folder")
+    if [ -n "${OUTBOXD_TEST_MYSQLD:-}" ]; then
+        "${as[@]}" "$OUTBOXD_TEST_MYSQLD" "${options[@]}" --initialize-insecure
+    else
+        "${as[@]}" mariadb-install-db "${options[@]}" --auth-root-authentication-method=normal
+    fi
+    # The time zone and the small packets are there to be noticed.
+    PATH="$PATH:/usr/sbin" exec setpriv --pdeathsig KILL "${as[@]:1}" "${OUTBOXD_TEST_MYSQLD:-mariadbd}" "${options[@]}" \
+        --socket="$MYSQL_SOCKET" --skip-networking --loose-mysqlx=0 --skip-log-bin --innodb-flush-log-at-trx-commit=0 \
+        --default-time-zone=+05:00 --max-allowed-packet=4M
+) >"$folder/mysql.log" 2>&1 &
+servers+=($!)
 
 (
     cd "$folder" || exit
@@ -31,14 +47,22 @@ trap 'if [ -n "$server" ]; then kill -QUIT "$server" && wait "$server"; fi 2>/de
     LC_ALL=C exec setpriv --pdeathsig INT "${as[@]:1}" "$programs/postgres" -D "$folder/data" -k "$folder" \
         -c listen_addresses= -c fsync=off -c synchronous_commit=off >"$folder/log" 2>&1
 ) &
-server=$!
+servers+=($!)
 for _ in $(seq 600); do
     "$programs/pg_isready" --quiet --host "$folder" && break
     sleep 0.1
 done
+for _ in $(seq 1200); do
+    [ ! -S "$MYSQL_SOCKET" ] || break
+    sleep 0.1
+done
+# The producer has the rights that docs/publish.md names.
+mariadb --no-defaults --socket="$MYSQL_SOCKET" --user=root --execute 'create database shop; create table shop.orders (id bigint primary key);
+    create user shop@localhost; grant select, insert on shop.* to shop@localhost' || { cat "$folder/mysql.log" >&2 && exit 1; }
 
 export OUTBOXD PUBLISH_PAGE PGHOST="$folder" PGUSER=postgres PGDATABASE=postgres SQLITE_FILE="$folder/shop.db"
 export POSTGRES_URL="postgres:///postgres?host=$folder&user=postgres"
+export MYSQL_URL="mysql://root@localhost/shop?socket=$MYSQL_SOCKET"
 # All that begins a parameter for some driver.
 # shellcheck disable=SC2016
 export ODD_TABLE='"odd 100%s :first $1 ? {table} ""x"""'
@@ -46,4 +70,9 @@ for database in "$POSTGRES_URL" "sqlite:$SQLITE_FILE"; do
     for table in outbox "$ODD_TABLE"; do
         "$OUTBOXD" migrate --database "$database" --table "$table" >"$folder/migrate.log"
     done
+done
+# mysql-connector cannot escape "%s".
+export MYSQL_ODD_TABLE='shop."odd 100% :first ? `x"'
+for table in outbox "$MYSQL_ODD_TABLE"; do
+    "$OUTBOXD" migrate --database "$MYSQL_URL" --table "$table" >"$folder/migrate.log"
 done

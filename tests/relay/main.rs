@@ -28,6 +28,7 @@ mod page;
 mod plugin_folder;
 mod plugin_list;
 mod promises;
+mod publish_mysql;
 mod publish_page;
 mod readme;
 mod ready;

@@ -13,8 +13,12 @@ pub fn block(page: &'static str, heading: &str) -> &'static str {
 
 /// Makes a URL with a TCP address, since some drivers know no Unix sockets.
 pub fn tcp_url(proxy: &Proxy, database: &str) -> String {
-    let name = database.split(['/', '?']).find(|part| part.starts_with("test")).expect("a database's name");
-    proxy.postgres_url(name)
+    proxy.postgres_url(database_name(database))
+}
+
+/// Finds the name of a test's database in its URL.
+pub fn database_name(url: &str) -> &str {
+    url.split(['/', '?']).find(|part| part.starts_with("test")).expect("a database's name")
 }
 
 /// Runs SQL statements.
@@ -23,6 +27,8 @@ pub fn execute(database: &str, sql: &str) {
         let sql = sqlx::raw_sql(AssertSqlSafe(sql));
         if database.starts_with("sqlite:") {
             sql.execute(&mut sqlx::SqliteConnection::connect(database).await?).await?;
+        } else if database.starts_with("mysql:") {
+            sql.execute(&mut sqlx::MySqlConnection::connect(database).await?).await?;
         } else {
             sql.execute(&mut sqlx::PgConnection::connect(database).await?).await?;
         }

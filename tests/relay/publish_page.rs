@@ -1,15 +1,16 @@
 //! Runs the code of `docs/publish.md`. Each block is put into a small program of `publish/`, which places order 7
-//! twice. The second commit fails, and its message must be gone with the order.
+//! twice. The second time fails (on PostgreSQL at the commit), and must leave no message.
 
 use std::path::PathBuf;
 use std::process::Command;
 
+use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::Proxy;
 use outboxd_test_support::tools::tool;
 use serde_json::Value;
 
-use crate::page::{block, execute, tcp_url};
+use crate::page::{block, database_name, execute, tcp_url};
 use crate::stage::Stage;
 
 const PAGE: &str = include_str!("../../docs/publish.md");
@@ -31,6 +32,23 @@ impl Shop {
         let url = tcp_url(&proxy, &stage.database);
         execute(&stage.database, ORDERS);
         Shop { stage, proxy: Some(proxy), url }
+    }
+
+    /// `url` is a driver's address of the shop, with PORT and NAME. User NAME has the rights that the page names.
+    fn mysql(url: &str) -> Shop {
+        let server = TestMySql::shared();
+        let stage = Stage::on(server.database());
+        let name = database_name(&stage.database);
+        let user = format!("{name}@'127.0.0.1'");
+        let statements = format!(
+            "create table orders (id bigint primary key); create user {user}; grant insert on orders to {user};
+             grant select, insert on outbox to {user};
+             grant execute on procedure outbox_publish to {user};
+             grant execute on procedure outbox_publish_with to {user}"
+        );
+        execute(&stage.database, &statements);
+        let url = url.replace("PORT", &server.port().to_string()).replace("NAME", name);
+        Shop { stage, proxy: None, url }
     }
 
     fn sqlite() -> Shop {
@@ -117,22 +135,45 @@ fn node_drizzle() {
 }
 
 #[test]
-fn go() {
-    let (Some(go), Some(path)) = (tool("go"), tool("go-pq")) else { return };
-    let shop = Shop::postgres();
-    let mut command = Command::new(go.join("bin/go"));
-    // Debian installs Go modules in a GOPATH.
-    command.env("GO111MODULE", "off").env("GOPATH", path).env("GOTOOLCHAIN", "local").env("GOFLAGS", "");
-    shop.run(command.arg("run").arg(shop.write("shop.go", "Go")));
+fn sql_on_mysql() {
+    let shop = Shop::mysql("mysql://NAME@127.0.0.1:PORT/NAME");
+    execute(&shop.url, block(PAGE, "MySQL and MariaDB, any language"));
     shop.assert_one_order_published();
 }
 
 #[test]
-fn java() {
+fn go_on_postgres() {
+    go(&Shop::postgres(), "go-pq", "shop.go", "Go");
+}
+
+#[test]
+fn go_on_mysql() {
+    go(&Shop::mysql("NAME@tcp(127.0.0.1:PORT)/NAME"), "go-mysql", "shop_mysql.go", "Go, go-sql-driver");
+}
+
+fn go(shop: &Shop, driver: &str, file: &str, heading: &str) {
+    let (Some(go), Some(path)) = (tool("go"), tool(driver)) else { return };
+    let mut command = Command::new(go.join("bin/go"));
+    // Debian installs Go modules in a GOPATH.
+    command.env("GO111MODULE", "off").env("GOPATH", path).env("GOTOOLCHAIN", "local").env("GOFLAGS", "");
+    shop.run(command.arg("run").arg(shop.write(file, heading)));
+    shop.assert_one_order_published();
+}
+
+#[test]
+fn java_on_postgres() {
+    java(&Shop::postgres(), "postgresql.jar", "Java, JDBC");
+}
+
+#[test]
+fn java_on_mysql() {
+    java(&Shop::mysql("jdbc:mariadb://127.0.0.1:PORT/NAME?user=NAME"), "mariadb-java-client.jar", "Java, Connector/J");
+}
+
+fn java(shop: &Shop, driver: &str, heading: &str) {
     let (Some(jdbc), Some(_)) = (tool("jdbc"), tool("jdk")) else { return };
-    let shop = Shop::postgres();
-    let program = shop.write("Shop.java", "Java, JDBC");
-    shop.run(Command::new("java").arg("-cp").arg(jdbc.join("postgresql.jar")).arg(program));
+    let program = shop.write("Shop.java", heading);
+    shop.run(Command::new("java").arg("-cp").arg(jdbc.join(driver)).arg(program));
     shop.assert_one_order_published();
 }
 

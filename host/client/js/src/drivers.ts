@@ -4,11 +4,24 @@
  */
 import { Invalid } from './errors.js';
 import type { Plan, Published } from './flow.js';
+import { runOnMySql } from './mysql.js';
 
 /** A `Client` of pg, or one from a pool. */
 export interface PgClient {
   query(config: { text: string; values: string[] }): PromiseLike<{ rows: unknown[] }>;
   getTransactionStatus(): string | null;
+}
+
+/** A `Connection` of mysql2/promise, or one from a pool. */
+export interface Mysql2Connection {
+  query(options: { sql: string; nestTables: false }, values: string[]): PromiseLike<[unknown, unknown]>;
+  beginTransaction(): unknown;
+  getConnection?: never;
+}
+
+/** A `Connection` of mysql2 with callbacks. */
+export interface Mysql2CallbackConnection {
+  promise(): Mysql2Connection;
 }
 
 /** The `tx` of Prisma's `$transaction(async (tx) => …)`. */
@@ -17,7 +30,7 @@ export interface PrismaTransaction {
   $connect?: never;
 }
 
-/** The `tx` of Drizzle's `db.transaction(async (tx) => …)` on PostgreSQL. */
+/** The `tx` of Drizzle's `db.transaction(async (tx) => …)` on PostgreSQL, MySQL or MariaDB. */
 export interface DrizzlePgTransaction {
   execute(query: never): PromiseLike<unknown>;
   rollback(): never;
@@ -48,7 +61,16 @@ export type SyncConnection = BetterSqlite3Database | NodeSqliteDatabase | Drizzl
 
 /** Connections that answer with a promise. */
 export type AsyncConnection =
-  PgClient | PrismaTransaction | DrizzlePgTransaction | DrizzleSqliteTransaction<PromiseLike<unknown[]>>;
+  | PgClient
+  | Mysql2Connection
+  | Mysql2CallbackConnection
+  | PrismaTransaction
+  | DrizzlePgTransaction
+  | DrizzleSqliteTransaction<PromiseLike<unknown[]>>;
+
+/** Bits of the status that MySQL sends with each answer. */
+const IN_TRANSACTION = 1;
+const AUTOCOMMIT = 2;
 
 type Answer = Published[] | Promise<Published[]>;
 
@@ -60,6 +82,7 @@ export function run(connection: unknown, plan: Plan): Answer {
   if (kinds.length > 0) return drizzle(given, kinds, plan);
   if ('inTransaction' in given || 'isTransaction' in given) return sqlite(given, plan);
   if ('getTransactionStatus' in given) return pg(given, plan);
+  if ('beginTransaction' in given && 'unprepare' in given) return mysql2('promise' in given ? given.promise() : given, plan);
   throw new Invalid(refusal(connection));
 }
 
@@ -68,6 +91,18 @@ function pg(client: PgClient, plan: Plan): Answer {
     throw noTransaction(`after await client.query('begin')`);
   }
   return later(plan.run('postgresql', (text, values) => client.query({ text, values }).then((result) => result.rows)));
+}
+
+async function mysql2(connection: Mysql2Connection, plan: Plan): Promise<Published[]> {
+  const query = async (sql: string, values: string[]) => (await connection.query({ sql, nestTables: false }, values))[0];
+  const isCommitted = (result: unknown) => (Object(result).serverStatus & (IN_TRANSACTION | AUTOCOMMIT)) === AUTOCOMMIT;
+  // mysql2 keeps no status, so an empty statement asks for it.
+  if (isCommitted(await query('do 0', []))) throw noTransaction('after await connection.beginTransaction()');
+  return runOnMySql(plan, async (sql, values) => {
+    const result = await query(sql, values);
+    if (isCommitted(result)) throw new Invalid('the message was written after its transaction had ended: await publish');
+    return result;
+  });
 }
 
 function sqlite(database: BetterSqlite3Database & NodeSqliteDatabase, plan: Plan): Answer {
@@ -82,6 +117,7 @@ function prisma(tx: PrismaTransaction & { _activeProvider?: string }, plan: Plan
     throw noTransaction('on the "tx" of prisma.$transaction(async (tx) => …)');
   }
   const provider = tx._activeProvider ?? 'postgresql';
+  if (provider === 'mysql') return runOnMySql(plan, (sql, values) => tx.$queryRawUnsafe(sql, ...values));
   if (!['postgresql', 'postgres', 'sqlite'].includes(provider)) throw otherDatabase(provider);
   const database = provider === 'sqlite' ? 'sqlite' : 'postgresql';
   return later(plan.run(database, (sql, values) => tx.$queryRawUnsafe(sql, ...values) as PromiseLike<unknown[]>));
@@ -101,7 +137,11 @@ function drizzle(
     const answer = plan.run('sqlite', (sql, values) => tx.all(drizzleQuery(sql, values)));
     return tx.resultKind === 'async' ? later(answer) : answer;
   }
-  if (kinds.some((kind) => kind.startsWith('MySql') || kind.startsWith('SingleStore'))) throw otherDatabase('MySQL');
+  if (kinds.includes('MySqlTransaction')) {
+    const rows = (result: unknown) => (Array.isArray(result) ? result[0] : Object(result).rows);
+    return runOnMySql(plan, (sql, values) => tx.execute(drizzleQuery(sql, values)).then(rows));
+  }
+  if (kinds.some((kind) => kind.startsWith('SingleStore'))) throw otherDatabase('SingleStore');
   throw noTransaction('on the "tx" of db.transaction(async (tx) => …)');
 }
 
@@ -131,6 +171,11 @@ function refusal(connection: unknown): string {
   if ('totalCount' in given && 'connect' in given) {
     return 'a pool has many connections: take one by "await pool.connect()", write your rows on it and pass it';
   }
+  if ('getConnection' in given) {
+    return 'a pool has many connections: take one by "await pool.getConnection()", write your rows on it and pass it';
+  }
+  if ('beginTransaction' in given)
+    return 'this driver of MySQL is not known: pass a connection of mysql2, or call outbox_publish';
   if ('query' in given && 'connect' in given) {
     return 'this version of pg does not tell whether a transaction is open: install pg 8.21 or newer';
   }
@@ -138,7 +183,7 @@ function refusal(connection: unknown): string {
     return 'this version of node:sqlite does not tell whether a transaction is open: use Node.js 22.16 or newer';
   }
   const kind = connection == null ? String(connection) : `of type ${given.constructor?.name ?? 'object'}`;
-  return `the connection is ${kind}; pass a client of pg, a database of better-sqlite3 or node:sqlite, or the "tx" of Prisma or Drizzle`;
+  return `the connection is ${kind}; pass a client of pg, a connection of mysql2, a database of better-sqlite3 or node:sqlite, or the "tx" of Prisma or Drizzle`;
 }
 
 function noTransaction(where: string): Invalid {
@@ -146,5 +191,5 @@ function noTransaction(where: string): Invalid {
 }
 
 function otherDatabase(name: string): Invalid {
-  return new Invalid(`this is a connection to ${name}; outboxd keeps its table in PostgreSQL or SQLite`);
+  return new Invalid(`this is a connection to ${name}; outboxd keeps its table in PostgreSQL, MySQL, MariaDB or SQLite`);
 }

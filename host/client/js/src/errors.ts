@@ -12,3 +12,9 @@ export class Invalid extends PublishError {
 export class DedupKeyUnsettled extends PublishError {
   override name = 'DedupKeyUnsettled';
 }
+
+export function idTaken(id: string): Invalid {
+  return new Invalid(
+    `the id ${id} is taken by another message; give each an id of its own, and a dedup key to what may be published twice`,
+  );
+}

@@ -1,10 +1,10 @@
-import { DedupKeyUnsettled, Invalid } from './errors.js';
+import { DedupKeyUnsettled, idTaken } from './errors.js';
 import { newId } from './ids.js';
 import { checked, type NewMessage, type Row } from './message.js';
 import { type Database, type Statements, statements } from './statements.js';
 
 /** One INSERT takes 1000 messages, or fewer when their payloads reach 8 Mi characters. */
-const BATCH_MAX = 1000;
+export const BATCH_MAX = 1000;
 const BATCH_CHARACTERS = 8 * 1024 * 1024;
 
 /** The row that holds a dedup key may be deleted between insert and look-up. Both are then tried again, up to 10 times. */
@@ -26,20 +26,20 @@ export type Execute = (sql: string, parameters: string[]) => unknown[] | Promise
 
 /** Checked messages, and the table they go to. */
 export class Plan {
-  readonly #rows: Row[];
-  readonly #ownIds: Set<string>;
-  readonly #table: string;
+  readonly rows: Row[];
+  readonly ownIds: Set<string>;
+  readonly table: string;
 
   constructor(messages: Iterable<NewMessage>, table: string, payloadMax: number) {
     const list = [...messages];
-    this.#rows = list.map((message) => checked(message, newId(), payloadMax));
-    this.#ownIds = new Set(this.#rows.filter((_, index) => list[index]?.id != null).map((row) => row.id));
-    this.#table = table;
+    this.rows = list.map((message) => checked(message, newId(), payloadMax));
+    this.ownIds = new Set(this.rows.filter((_, index) => list[index]?.id != null).map((row) => row.id));
+    this.table = table;
   }
 
-  /** Publishes with a function that runs a statement. Answers at once if that function does. */
+  /** Publishes on PostgreSQL or SQLite, with a function that runs a statement. Answers at once if that function does. */
   run(database: Database, execute: Execute): Published[] | Promise<Published[]> {
-    const flow = this.#flow(statements(database, this.#table));
+    const flow = this.#flow(statements(database, this.table));
     let step = flow.next();
     while (!step.done) {
       const rows = execute(...step.value);
@@ -51,7 +51,7 @@ export class Plan {
 
   *#flow(sql: Statements): Flow<Published[]> {
     const published: Published[] = [];
-    for (const batch of batches(this.#rows)) {
+    for (const batch of batches(this.rows)) {
       const inserted = new Set(yield [sql.publish, [JSON.stringify(batch)]]);
       for (const row of batch) {
         published.push(inserted.has(row.id) ? { id: row.id, insertion: 'inserted' } : yield* this.#notInserted(sql, row));
@@ -67,11 +67,7 @@ export class Plan {
         const [holder] = yield [sql.duplicateOf, [row.dedup_key, row.topic]];
         if (holder !== undefined) return { id: holder, insertion: 'duplicate' };
       }
-      if (this.#ownIds.has(row.id) && (yield [sql.sameId, [row.id]]).length > 0) {
-        throw new Invalid(
-          `the id ${row.id} is taken by another message; give each an id of its own, and a dedup key to what may be published twice`,
-        );
-      }
+      if (this.ownIds.has(row.id) && (yield [sql.sameId, [row.id]]).length > 0) throw idTaken(row.id);
       if ((yield [sql.publish, [JSON.stringify([row])]]).length > 0) return { id: row.id, insertion: 'inserted' };
     }
     throw new DedupKeyUnsettled(`dedup key ${JSON.stringify(row.dedup_key)} is taken and freed too fast`);
@@ -84,7 +80,7 @@ async function runAsync(flow: Flow<Published[]>, first: PromiseLike<unknown[]>, 
   return step.value;
 }
 
-function onlyColumn(row: unknown): string {
+export function onlyColumn(row: unknown): string {
   return String(Object.values(row as object)[0]);
 }
 

@@ -12,6 +12,8 @@ export type {
   BetterSqlite3Database,
   DrizzlePgTransaction,
   DrizzleSqliteTransaction,
+  Mysql2CallbackConnection,
+  Mysql2Connection,
   NodeSqliteDatabase,
   PgClient,
   PrismaTransaction,

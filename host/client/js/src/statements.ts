@@ -18,7 +18,8 @@ export interface Statements {
 }
 
 export function statements(database: Database, table: string): Statements {
-  const [schema, name] = tableParts(table);
+  // The default schema is `public`, whatever the search path.
+  const [schema = 'public', name] = tableParts(table);
   return database === 'postgresql' ? postgresql(`${quoted(schema)}.${quoted(name)}`) : sqlite(`main.${quoted(name)}`);
 }
 

@@ -7,10 +7,9 @@ const PART = String.raw`([\p{Alphabetic}\p{Number}_$-]+|"(?:[^"\0]|"")+")`;
 const NAME = new RegExp(`^(?:${PART}\\.)?${PART}$`, 'u');
 
 /**
- * Schema and table, unquoted. The name is written as in outboxd's configuration: `outbox`, `billing.outbox`, `"Odd name"`. The default
- * schema is `public`, whatever the search path.
+ * Schema and table, unquoted. The name is written as in outboxd's configuration: `outbox`, `billing.outbox`, `"Odd name"`.
  */
-export function tableParts(name: string): [schema: string, table: string] {
+export function tableParts(name: string): [schema: string | undefined, table: string] {
   const match = NAME.exec(name);
   if (match === null) {
     throw new Invalid(
@@ -18,7 +17,7 @@ export function tableParts(name: string): [schema: string, table: string] {
         'than letters, digits, "_", "$" and "-" in double quotes',
     );
   }
-  const schema = unquoted(match[1] ?? 'public');
+  const schema = match[1] && unquoted(match[1]);
   const table = unquoted(match[2] ?? '');
   if ([schema, table].some((part) => new TextEncoder().encode(part).length > NAME_BYTES_MAX)) {
     throw new Invalid(`table ${JSON.stringify(name)}: a name has at most ${NAME_BYTES_MAX} bytes`);

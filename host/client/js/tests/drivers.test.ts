@@ -3,9 +3,7 @@ import assert from 'node:assert/strict';
 import { randomInt, randomUUID } from 'node:crypto';
 import { test } from 'node:test';
 import { Invalid, type NewMessage, type PgClient, type Published, publish, publishMany } from 'outboxd-client';
-import { andThen, DRIVERS, outboxd, type Stage } from './stages.js';
-
-const ODD_TABLE = String(process.env['ODD_TABLE']);
+import { andThen, DRIVERS, MYSQL_URL, outboxd, type Stage } from './stages.js';
 
 function onEveryDriver(name: string, run: (stage: Stage, topic: string) => Promise<void>): void {
   for (const [driver, open] of Object.entries(DRIVERS)) {
@@ -39,6 +37,15 @@ onEveryDriver('outboxd lists what was committed', async (stage, topic) => {
   assert.deepEqual(message.headers, { trace: 'a"b' });
 });
 
+onEveryDriver('a payload arrives byte for byte', async (stage, topic) => {
+  const payload = String.raw`{"b": 12345678901234567890.10,  "a": "\u00e9 é 😀 \\ \" '", "b": 1E2} `;
+  const options = { key: '😀 ', headers: { é: '😀' } };
+  const { id } = (await stage.placeOrder(newOrder(), (tx) => publish(tx, topic, Buffer.from(payload), options))) as Published;
+
+  const message = outboxd(stage, ['messages', 'show', id]);
+  assert.deepEqual([message.payload, message.key, message.headers], [payload, options.key, options.headers]);
+});
+
 onEveryDriver('a rolled back transaction leaves no message', async (stage, topic) => {
   const crash = () => {
     throw new Error('the application fails after it published');
@@ -60,15 +67,16 @@ onEveryDriver('publishing outside a transaction is refused', async (stage, topic
 });
 
 onEveryDriver('many messages keep their order and answer duplicates', async (stage, topic) => {
-  const messages = Array.from({ length: 1201 }, (_, n): NewMessage => ({ topic, payload: n, dedupKey: String(n % 1200) }));
-  const table = { table: ODD_TABLE };
-  const published = (await stage.placeOrder(newOrder(), (tx) => publishMany(tx, messages, table))) as Published[];
+  const dedupKey = (n: number) => (n === 0 || n > 1190 ? String(n % 1200) : undefined);
+  const messages = Array.from({ length: 1201 }, (_, n): NewMessage => ({ topic, payload: n, dedupKey: dedupKey(n) }));
+  const table = String(process.env[stage.database === MYSQL_URL ? 'MYSQL_ODD_TABLE' : 'ODD_TABLE']);
+  const published = (await stage.placeOrder(newOrder(), (tx) => publishMany(tx, messages, { table }))) as Published[];
 
   const ids = published.slice(0, 1200).map((each) => each.id);
   assert.deepEqual(ids, ids.toSorted());
   assert.ok(published.slice(0, 1200).every((each) => each.insertion === 'inserted'));
   assert.deepEqual(published[1200], { id: ids[0], insertion: 'duplicate' });
-  assert.equal(outboxd(stage, ['messages', 'list', '--topic', topic, '--limit', '1'], ODD_TABLE)[0].id, ids[1199]);
+  assert.equal(outboxd(stage, ['messages', 'list', '--topic', topic, '--limit', '1'], table)[0].id, ids[1199]);
 });
 
 onEveryDriver('no messages are published as well', async (stage) => {

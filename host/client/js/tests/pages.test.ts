@@ -27,7 +27,14 @@ test('the README publishes', () => {
   assert.match(execFileSync(String(process.env['OUTBOXD']), ['messages', 'list', ...database], options), /orders\.created/);
 });
 
-for (const [comment, driver] of Object.entries({ 'client of pg': 'pg, a client', 'client of Prisma': 'Prisma on PostgreSQL' })) {
+const EXAMPLES = [
+  ['client of pg', 'pg, a client'],
+  ['connection of mysql2', 'mysql2, a connection of a pool'],
+  ['client of Prisma', 'Prisma on PostgreSQL'],
+  ['client of Prisma', 'Prisma on MySQL'],
+] as const;
+
+for (const [comment, driver] of EXAMPLES) {
   test(`the page on publishing places an order: ${driver}`, async () => {
     const section = readFileSync(String(process.env['PUBLISH_PAGE']), 'utf8').split('\n## TypeScript and JavaScript\n')[1];
     const example = examples(String(section)).find((each) => each.includes(comment));

@@ -2,12 +2,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import BetterSqlite3 from 'better-sqlite3';
+import mysql from 'mysql2';
 import { Invalid, type PublishOptions, publish } from 'outboxd-client';
 import pg from 'pg';
-import { SQLITE_FILE } from './stages.js';
+import { MYSQL_LOGIN, SQLITE_FILE } from './stages.js';
 
 const CONNECTIONS: [name: string, connection: unknown, line: string | RegExp][] = [
   ['a pool', new pg.Pool(), /^a pool has many connections: take one by "await pool.connect\(\)"/],
+  ['a pool of mysql2', mysql.createPool(MYSQL_LOGIN), /take one by "await pool.getConnection\(\)"/],
+  ['a pool of mysql2/promise', mysql.createPool(MYSQL_LOGIN).promise(), /take one by "await pool.getConnection\(\)"/],
+  ['another driver of MySQL', { beginTransaction: () => {} }, /: pass a connection of mysql2, or call outbox_publish$/],
   ['an older pg', { query: () => {}, connect: () => {} }, /: install pg 8.21 or newer$/],
   ['an older node:sqlite', { prepare: () => {} }, /: use Node.js 22.16 or newer$/],
   ['nothing', undefined, /^the connection is undefined; pass a client of pg, /],

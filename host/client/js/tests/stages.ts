@@ -1,20 +1,29 @@
 /** One stage a driver: a database, and how its users write an order and a message in one transaction. */
 import { execFileSync } from 'node:child_process';
 import { PrismaBetterSqlite3 } from '@prisma/adapter-better-sqlite3';
+import { PrismaMariaDb } from '@prisma/adapter-mariadb';
 import { PrismaPg } from '@prisma/adapter-pg';
 import BetterSqlite3 from 'better-sqlite3';
 import * as drizzleSqlite from 'drizzle-orm/better-sqlite3';
+import { bigint as mysqlBigint, mysqlTable } from 'drizzle-orm/mysql-core';
+import * as drizzleMysql from 'drizzle-orm/mysql2';
 import * as drizzlePg from 'drizzle-orm/node-postgres';
 import { bigint, pgTable } from 'drizzle-orm/pg-core';
 import { integer, sqliteTable } from 'drizzle-orm/sqlite-core';
+import mysqlCallbacks from 'mysql2';
+import mysql from 'mysql2/promise';
 import type { PgClient } from 'outboxd-client';
 import pg from 'pg';
+import { PrismaClient as PrismaMysqlClient } from './generated/mysql/index.js';
 import { PrismaClient } from './generated/postgresql/index.js';
 import { PrismaClient as PrismaSqliteClient } from './generated/sqlite/index.js';
 
 export const SQLITE_FILE = String(process.env['SQLITE_FILE']);
 const POSTGRES_URL = String(process.env['POSTGRES_URL']);
 const SQLITE_URL = `sqlite:${SQLITE_FILE}`;
+export const MYSQL_URL = String(process.env['MYSQL_URL']);
+export const MYSQL_LOGIN = { socketPath: String(process.env['MYSQL_SOCKET']), user: 'shop', database: 'shop' };
+const mysqlOrders = mysqlTable('orders', { id: mysqlBigint({ mode: 'number' }).primaryKey() });
 const pgOrders = pgTable('orders', { id: bigint({ mode: 'number' }).primaryKey() });
 const sqliteOrders = sqliteTable('orders', { id: integer().primaryKey() });
 
@@ -47,7 +56,7 @@ export const DRIVERS: Record<string, () => Promise<Stage>> = {
   async 'pg, a client'() {
     const client = new pg.Client();
     await client.connect();
-    return { ...onPg(client), close: () => client.end() };
+    return { ...byStatements(POSTGRES_URL, client), close: () => client.end() };
   },
 
   async 'pg, a client of a pool'() {
@@ -57,7 +66,41 @@ export const DRIVERS: Record<string, () => Promise<Stage>> = {
       client.release();
       return pool.end();
     };
-    return { ...onPg(client), close };
+    return { ...byStatements(POSTGRES_URL, client), close };
+  },
+
+  async 'mysql2, a connection of a pool'() {
+    const pool = mysql.createPool({ ...MYSQL_LOGIN, charset: 'latin1_swedish_ci', namedPlaceholders: true, nestTables: true });
+    const connection = await pool.getConnection();
+    await connection.query(`set sql_mode = 'NO_BACKSLASH_ESCAPES,ANSI'`);
+    return { ...byStatements(MYSQL_URL, connection), close: () => pool.end() };
+  },
+
+  async 'mysql2, with callbacks'() {
+    const connection = mysqlCallbacks.createConnection(MYSQL_LOGIN);
+    return { ...byStatements(MYSQL_URL, connection.promise(), connection), close: () => connection.promise().end() };
+  },
+
+  async 'Prisma on MySQL'() {
+    const transactionOptions = { maxWait: 60_000, timeout: 60_000 };
+    const prisma = new PrismaMysqlClient({
+      adapter: new PrismaMariaDb({ ...MYSQL_LOGIN, connectionLimit: 1 }),
+      transactionOptions,
+    });
+    const placeOrder = (order: number, publishes: Publishes) =>
+      prisma.$transaction((tx) => tx.order.create({ data: { id: order } }).then(() => publishes(tx as never)));
+    return { database: MYSQL_URL, placeOrder, outside: prisma, close: () => prisma.$disconnect() };
+  },
+
+  async 'Drizzle on mysql2'() {
+    const pool = mysql.createPool(MYSQL_LOGIN);
+    const db = drizzleMysql.drizzle(pool);
+    const placeOrder = (order: number, publishes: Publishes) =>
+      db.transaction(async (tx) => {
+        await tx.insert(mysqlOrders).values({ id: order });
+        return await publishes(tx as never);
+      });
+    return { database: MYSQL_URL, placeOrder, outside: db, close: () => pool.end() };
   },
 
   async 'better-sqlite3'() {
@@ -133,12 +176,17 @@ if (sqlite && 'isTransaction' in sqlite.DatabaseSync.prototype) {
   };
 }
 
-function onPg(client: pg.ClientBase): Omit<Stage, 'close'> {
+/** A stage whose transactions are statements of `client`. `publish` gets `passed`. */
+function byStatements(
+  database: string,
+  client: { query(sql: string): Promise<unknown> },
+  passed: unknown = client,
+): Omit<Stage, 'close'> {
   const placeOrder = async (order: number, publishes: Publishes) => {
     await client.query('begin');
     try {
-      await client.query('insert into orders values ($1)', [order]);
-      const answer = await publishes(client);
+      await client.query(`insert into orders values (${order})`);
+      const answer = await publishes(passed as never);
       await client.query('commit');
       return answer;
     } catch (error) {
@@ -146,7 +194,7 @@ function onPg(client: pg.ClientBase): Omit<Stage, 'close'> {
       throw error;
     }
   };
-  return { database: POSTGRES_URL, placeOrder, outside: client };
+  return { database, placeOrder, outside: passed };
 }
 
 /** What the program answers. */

@@ -1,13 +1,17 @@
 /** What the compiler takes and refuses. It is never run. */
 import type BetterSqlite3 from 'better-sqlite3';
 import type { drizzle as drizzleSqlite } from 'drizzle-orm/better-sqlite3';
+import type { drizzle as drizzleMysql } from 'drizzle-orm/mysql2';
 import type { drizzle as drizzlePg } from 'drizzle-orm/node-postgres';
+import type mysqlCallbacks from 'mysql2';
+import type mysql from 'mysql2/promise';
 import { type Published, publish } from 'outboxd-client';
 import type pg from 'pg';
 import type { Prisma, PrismaClient } from './generated/postgresql/index.js';
 import type { Prisma as PrismaSqlite } from './generated/sqlite/index.js';
 
 type PgTransaction = Parameters<Parameters<ReturnType<typeof drizzlePg>['transaction']>[0]>[0];
+type MysqlTransaction = Parameters<Parameters<ReturnType<typeof drizzleMysql>['transaction']>[0]>[0];
 type SqliteTransaction = Parameters<Parameters<ReturnType<typeof drizzleSqlite>['transaction']>[0]>[0];
 
 export function taken(
@@ -18,6 +22,15 @@ export function taken(
   drizzle: PgTransaction,
 ): Promise<Published>[] {
   return [client, pooled, prisma, prismaSqlite, drizzle].map((each) => publish(each, 'orders.created', 1));
+}
+
+export function onMySql(
+  connections: (mysql.Connection | mysql.PoolConnection | mysqlCallbacks.Connection | MysqlTransaction)[],
+  pool: mysql.Pool,
+): Promise<Published>[] {
+  // @ts-expect-error A pool runs each query on another connection.
+  publish(pool, 'orders.created', 1);
+  return connections.map((each) => publish(each, 'orders.created', 1));
 }
 
 export function takenAtOnce(

@@ -3,12 +3,14 @@
 The class of that connection tells the driver, so no driver is imported that the caller does not use.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from inspect import isawaitable
 from typing import TYPE_CHECKING, Any
 
+from . import mysql
 from .errors import Invalid
-from .flow import Plan, Published, Rows, run, run_async
-from .statements import COLON, DOLLAR, PERCENT, QUESTION_MARK
+from .flow import Flow, Plan, Published, Rows, run, run_async
+from .statements import COLON, DOLLAR, PERCENT, PERCENT_UNESCAPED, QUESTION_MARK
 
 if TYPE_CHECKING:
     import sqlite3
@@ -24,6 +26,8 @@ if TYPE_CHECKING:
 
 # PQTRANS_IDLE of libpq: connected, and in no transaction.
 _IDLE = 0
+
+_AUTOCOMMIT = "the connection is in autocommit: take one from an engine without isolation_level=AUTOCOMMIT"
 
 
 def _psycopg(connection: "psycopg.Connection[Any]", plan: Plan) -> list[Published]:
@@ -99,6 +103,46 @@ async def _asyncpg(connection: "asyncpg.Connection", plan: Plan) -> list[Publish
     return await run_async(plan.flow("postgresql", DOLLAR), lambda sql, values: connection.fetch(sql, *values))
 
 
+def _mysql(connection: Any, plan: Plan) -> list[Published]:
+    with connection.cursor() as cursor:
+
+        def execute(sql: str, values: tuple[str, ...]) -> Rows:
+            cursor.execute(sql, values)
+            return _as_tuples(cursor.fetchall()) if cursor.description else []
+
+        return run(_mysql_flow(connection, plan, "after"), execute)
+
+
+async def _mysql_async(connection: Any, plan: Plan) -> list[Published]:
+    opened = connection.cursor()
+    async with await opened if isawaitable(opened) else opened as cursor:
+
+        async def execute(sql: str, values: tuple[str, ...]) -> Rows:
+            await cursor.execute(sql, values)
+            return _as_tuples(await cursor.fetchall()) if cursor.description else []
+
+        return await run_async(_mysql_flow(connection, plan, "after await"), execute)
+
+
+def _mysql_flow(connection: Any, plan: Plan, after: str) -> Flow:
+    """mysql-connector has its own words; the other drivers share those of mysqlclient."""
+    placeholders, begin = (
+        (PERCENT_UNESCAPED, "start_transaction") if hasattr(connection, "start_transaction") else (PERCENT, "begin")
+    )
+    return mysql.flow(
+        plan, placeholders, _no_transaction(f"{after} connection.{begin}()") if _may_autocommit(connection) else None
+    )
+
+
+def _may_autocommit(connection: Any) -> bool:
+    """False if a driver of MySQL knows, without a statement, that autocommit is off."""
+    return hasattr(connection, "start_transaction") or not hasattr(connection, "get_autocommit") or connection.get_autocommit()
+
+
+def _as_tuples(rows: Sequence[Any]) -> Rows:
+    return [tuple(row.values() if isinstance(row, Mapping) else row) for row in rows]
+
+
 def _session(session: "sqlalchemy.orm.Session", plan: Plan) -> list[Published]:
     import sqlalchemy.exc
 
@@ -116,13 +160,26 @@ def _connection(connection: "sqlalchemy.Connection", plan: Plan) -> list[Publish
 
     if not connection.in_transaction():
         raise _no_transaction('inside "with connection.begin():"')
+    if connection.dialect.name in ("mysql", "mariadb"):
+        return _connection_to_mysql(connection, plan)
     if _is_autocommit(connection):
-        raise Invalid("the connection is in autocommit: take one from an engine without isolation_level=AUTOCOMMIT")
+        raise Invalid(_AUTOCOMMIT)
 
     def execute(sql: str, values: tuple[str, ...]) -> Rows:
         return connection.execute(sqlalchemy.text(sql), dict(zip(("first", "second"), values, strict=False))).all()
 
     return run(plan.flow(connection.dialect.name, COLON), execute)
+
+
+def _connection_to_mysql(connection: "sqlalchemy.Connection", plan: Plan) -> list[Published]:
+    def execute(sql: str, values: tuple[str, ...]) -> Rows:
+        result = connection.exec_driver_sql(sql, values)
+        return result.all() if result.returns_rows else []
+
+    percent = PERCENT_UNESCAPED if connection.dialect.driver == "mysqlconnector" else PERCENT
+    placeholders = QUESTION_MARK if connection.dialect.paramstyle == "qmark" else percent
+    outside = Invalid(_AUTOCOMMIT) if _may_autocommit(connection.connection.driver_connection) else None
+    return run(mysql.flow(plan, placeholders, outside), execute)
 
 
 def _is_autocommit(connection: "sqlalchemy.Connection") -> bool:
@@ -151,14 +208,19 @@ def _django(connection: "BaseDatabaseWrapper", plan: Plan) -> list[Published]:
 
         def execute(sql: str, values: tuple[str, ...]) -> Rows:
             cursor.execute(sql, values)
-            return cursor.fetchall()
+            return cursor.fetchall() if cursor.description else []
 
-        return run(plan.flow(connection.vendor, PERCENT), execute)
+        vendor = connection.vendor
+        return run(mysql.flow(plan, PERCENT, None) if vendor == "mysql" else plan.flow(vendor, PERCENT), execute)
 
 
 _DRIVERS: dict[str, Callable[[Any, Plan], list[Published]]] = {
     "psycopg.Connection": _psycopg,
     "psycopg2.connection": _psycopg2,
+    "pymysql.Connection": _mysql,
+    "MySQLdb.Connection": _mysql,
+    "mysql.MySQLConnectionAbstract": _mysql,
+    "mysql.PooledMySQLConnection": _mysql,
     "sqlite3.Connection": _sqlite3,
     "sqlalchemy.Session": _session,
     "sqlalchemy.scoped_session": lambda registry, plan: _session(registry(), plan),
@@ -171,6 +233,10 @@ _ASYNC_DRIVERS: dict[str, Callable[[Any, Plan], Awaitable[list[Published]]]] = {
     "psycopg.AsyncConnection": _psycopg_async,
     "asyncpg.Connection": _asyncpg,
     "asyncpg.PoolConnectionProxy": _asyncpg,
+    "aiomysql.Connection": _mysql_async,
+    "asyncmy.Connection": _mysql_async,
+    "mysql.connector.aio.MySQLConnectionAbstract": _mysql_async,
+    "mysql.connector.aio.PooledMySQLConnection": _mysql_async,
     "aiosqlite.Connection": _aiosqlite,
     "sqlalchemy.AsyncSession": _session_async,
     "sqlalchemy.async_scoped_session": lambda registry, plan: _session_async(registry(), plan),
@@ -186,12 +252,21 @@ _NOT_A_CONNECTION = {
     "psycopg_pool.BasePool": _POOL,
     "psycopg2.AbstractConnectionPool": _POOL,
     "asyncpg.Pool": _POOL,
+    "aiomysql.Pool": _POOL,
+    "asyncmy.Pool": _POOL,
+    "mysql.MySQLConnectionPool": _POOL,
+    "mysql.connector.aio.MySQLConnectionPool": _POOL,
     "sqlalchemy.Engine": _ENGINE,
     "sqlalchemy.AsyncEngine": _ENGINE,
     "sqlalchemy.sessionmaker": _FACTORY,
     "sqlalchemy.async_sessionmaker": _FACTORY,
     "psycopg.BaseCursor": _CURSOR,
     "psycopg2.cursor": _CURSOR,
+    "pymysql.Cursor": _CURSOR,
+    "MySQLdb.BaseCursor": _CURSOR,
+    "mysql.MySQLCursorAbstract": _CURSOR,
+    "aiomysql.Cursor": _CURSOR,
+    "asyncmy.Cursor": _CURSOR,
     "sqlite3.Cursor": _CURSOR,
     "aiosqlite.Cursor": _CURSOR,
     "django.CursorWrapper": _CURSOR,
@@ -225,14 +300,19 @@ async def publish_async(connection: object, plan: Plan) -> list[Published]:
 
 def _names(value: object) -> list[str]:
     """The classes of a value by package and name, its own first. `__class__` looks through the wrappers of tracing libraries."""
-    return [f"{base.__module__.partition('.')[0]}.{base.__name__}" for base in value.__class__.__mro__]
+    return [f"{_package(base.__module__)}.{base.__name__}" for base in value.__class__.__mro__]
+
+
+def _package(module: str) -> str:
+    """mysql-connector gives its async classes the names of the others."""
+    return "mysql.connector.aio" if module.startswith("mysql.connector.aio.") else module.partition(".")[0]
 
 
 def _refusal(names: Sequence[str]) -> Invalid:
     for name in names:
         if name in _NOT_A_CONNECTION:
             return Invalid(f"{names[0]} is {_NOT_A_CONNECTION[name]}")
-    known = sorted({name.partition(".")[0] for name in (*_DRIVERS, *_ASYNC_DRIVERS)})
+    known = sorted({name.partition(".")[0] for name in (*_DRIVERS, *_ASYNC_DRIVERS)}, key=str.lower)
     return Invalid(f"{names[0]} is no connection or session of {', '.join(known)}")
 
 

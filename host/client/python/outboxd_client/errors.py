@@ -18,3 +18,9 @@ class DedupKeyUnsettled(PublishError):
 def quoted(text: str) -> str:
     """Any text on one line, as JSON writes it."""
     return json.dumps(text, ensure_ascii=not text.isprintable())
+
+
+def id_taken(id: str) -> Invalid:
+    return Invalid(
+        f"the id {id} is taken by another message; give each an id of its own, and a dedup key to what may be published twice"
+    )

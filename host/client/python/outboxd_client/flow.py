@@ -4,10 +4,10 @@ import json
 from collections.abc import Awaitable, Callable, Generator, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any
+from typing import Any, TypeVar
 from uuid import UUID
 
-from .errors import DedupKeyUnsettled, Invalid, quoted
+from .errors import DedupKeyUnsettled, Invalid, id_taken, quoted
 from .ids import new_id
 from .message import NewMessage, checked
 from .statements import Placeholders, Statements, statements
@@ -43,8 +43,12 @@ Rows = Sequence[Sequence[Any]]
 Row = dict[str, Any]
 """A message as the statements take it."""
 
-Flow = Generator[tuple[str, tuple[str, ...]], Rows, list[Published]]
-"""Yields a statement and its parameters, is sent the rows that it returned, and ends with what was published."""
+_Answer = TypeVar("_Answer")
+
+Steps = Generator[tuple[str, tuple[str, ...]], Rows, _Answer]
+"""Yields a statement and its parameters, is sent its rows or thrown its error, and ends with an answer."""
+
+Flow = Steps[list[Published]]
 
 
 @dataclass(frozen=True)
@@ -64,7 +68,7 @@ class Plan:
         return cls(rows, own_ids, table)
 
     def flow(self, database: str, placeholders: Placeholders) -> Flow:
-        """Publishes on a database, with parameters as its driver writes them."""
+        """Publishes on PostgreSQL or SQLite, with parameters as its driver writes them."""
         sql = statements(database, placeholders, self.table)
         published: list[Published] = []
         for batch in _batches(self.rows):
@@ -76,18 +80,15 @@ class Plan:
                     published.append((yield from self._not_inserted(sql, row)))
         return published
 
-    def _not_inserted(self, sql: Statements, row: Row) -> Generator[tuple[str, tuple[str, ...]], Rows, Published]:
+    def _not_inserted(self, sql: Statements, row: Row) -> Steps[Published]:
         """Finds who holds the dedup key. A statement of its own: the insert's snapshot may not see the other row."""
         for _ in range(TRIES_MAX):
             if row["dedup_key"] is not None:
                 holders = yield sql.duplicate_of, (row["dedup_key"], row["topic"])
                 if holders:
-                    return Published(UUID(_text(holders[0][0])), Insertion.DUPLICATE)
+                    return Published(UUID(as_text(holders[0][0])), Insertion.DUPLICATE)
             if row["id"] in self.own_ids and (yield sql.same_id, (row["id"],)):
-                raise Invalid(
-                    f"the id {row['id']} is taken by another message; give each an id of its own, "
-                    "and a dedup key to what may be published twice"
-                )
+                raise id_taken(row["id"])
             if row["id"] in (yield from _insert(sql, [row])):
                 return Published(UUID(row["id"]), Insertion.INSERTED)
         raise DedupKeyUnsettled(f"dedup key {quoted(row['dedup_key'] or '')} is taken and freed too fast")
@@ -98,7 +99,12 @@ def run(flow: Flow, execute: Callable[[str, tuple[str, ...]], Rows]) -> list[Pub
     try:
         sql, parameters = next(flow)
         while True:
-            sql, parameters = flow.send(execute(sql, parameters))
+            try:
+                rows = execute(sql, parameters)
+            except Exception as error:
+                sql, parameters = flow.throw(error)
+            else:
+                sql, parameters = flow.send(rows)
     except StopIteration as end:
         return end.value
 
@@ -108,14 +114,19 @@ async def run_async(flow: Flow, execute: Callable[[str, tuple[str, ...]], Awaita
     try:
         sql, parameters = next(flow)
         while True:
-            sql, parameters = flow.send(await execute(sql, parameters))
+            try:
+                rows = await execute(sql, parameters)
+            except Exception as error:
+                sql, parameters = flow.throw(error)
+            else:
+                sql, parameters = flow.send(rows)
     except StopIteration as end:
         return end.value
 
 
-def _insert(sql: Statements, rows: list[Row]) -> Generator[tuple[str, tuple[str, ...]], Rows, set[str]]:
+def _insert(sql: Statements, rows: list[Row]) -> Steps[set[str]]:
     inserted = yield sql.publish, (json.dumps(rows, ensure_ascii=False),)
-    return {_text(id) for (id,) in inserted}
+    return {as_text(id) for (id,) in inserted}
 
 
 def _batches(rows: list[Row]) -> Iterator[list[Row]]:
@@ -137,6 +148,6 @@ def _own_id(id: object) -> UUID:
     return id
 
 
-def _text(value: str | bytes) -> str:
+def as_text(value: str | bytes) -> str:
     """An id as text: some connections are set to return bytes."""
-    return value.decode() if isinstance(value, bytes) else value
+    return value if isinstance(value, str) else value.decode()

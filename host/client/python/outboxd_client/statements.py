@@ -1,4 +1,4 @@
-"""The SQL for each database. Every parameter is a text, and stands once, in order."""
+"""The SQL for PostgreSQL and SQLite. Every parameter is a text, and stands once, in order."""
 
 from dataclasses import dataclass
 from functools import lru_cache
@@ -16,10 +16,14 @@ class Placeholders:
     begin: str = ""
     escaped: str = ""
 
+    def escape(self, name: str) -> str:
+        return name.replace(self.begin, self.escaped)
+
 
 DOLLAR = Placeholders(("$1", "$2"))
 QUESTION_MARK = Placeholders(("?", "?"))
 PERCENT = Placeholders(("%s", "%s"), begin="%", escaped="%%")
+PERCENT_UNESCAPED = Placeholders(("%s", "%s"))
 COLON = Placeholders((":first", ":second"), begin=":", escaped="\\:")
 
 
@@ -82,11 +86,10 @@ returning id
 def statements(database: str, placeholders: Placeholders, table: str) -> Statements:
     """The statements for a database, named as SQLAlchemy and Django do."""
     if database not in _TEMPLATES:
-        raise Invalid(f"this is a connection to {database}; outboxd keeps its table in PostgreSQL or SQLite")
+        raise Invalid(f"this is a connection to {database}; outboxd keeps its table in PostgreSQL, MySQL, MariaDB or SQLite")
     schema, name = table_parts(table)
-    path = (schema, name) if database == "postgresql" else ("main", name)
-    written = ".".join('"' + part.replace('"', '""') + '"' for part in path)
-    if placeholders.begin:
-        written = written.replace(placeholders.begin, placeholders.escaped)
+    # The default schema is `public`, whatever the search path.
+    path = (schema or "public", name) if database == "postgresql" else ("main", name)
+    written = placeholders.escape(".".join('"' + part.replace('"', '""') + '"' for part in path))
     first, second = placeholders.places
     return Statements(*(template.format(table=written, first=first, second=second) for template in _TEMPLATES[database]))

@@ -16,6 +16,7 @@ settings.configure(
             "USER": "postgres",
             "HOST": os.environ["PGHOST"],
         },
+        "mysql": {"ENGINE": "django.db.backends.mysql", "NAME": "shop", "USER": "shop", "HOST": os.environ["MYSQL_SOCKET"]},
         "lite": {"ENGINE": "django.db.backends.sqlite3", "NAME": os.environ["SQLITE_FILE"]},
     }
 )

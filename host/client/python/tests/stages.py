@@ -10,10 +10,15 @@ from dataclasses import dataclass
 from inspect import isawaitable
 from typing import Any
 
+import aiomysql
 import aiosqlite
+import asyncmy
 import asyncpg
+import mysql.connector.aio
+import MySQLdb
 import psycopg
 import psycopg2
+import pymysql.cursors
 import sqlalchemy
 import sqlmodel
 from psycopg.rows import DictRow, dict_row
@@ -27,6 +32,9 @@ POSTGRES_URL = os.environ["POSTGRES_URL"]
 SQLITE_FILE = os.environ["SQLITE_FILE"]
 SQLITE_URL = f"sqlite:{SQLITE_FILE}"
 SQLALCHEMY_QUERY = f"postgres@/postgres?host={os.environ['PGHOST']}"
+MYSQL_URL = os.environ["MYSQL_URL"]
+MYSQL_LOGIN: dict[str, Any] = {"unix_socket": os.environ["MYSQL_SOCKET"], "user": "shop"}
+MYSQL_QUERY = f"shop@localhost/shop?unix_socket={os.environ['MYSQL_SOCKET']}"
 
 
 class Base(DeclarativeBase):
@@ -60,9 +68,7 @@ class Stage:
                 yield
 
     async def write_order(self, order: int) -> None:
-        written = self.write(order)
-        if isawaitable(written):
-            await written
+        await done(self.write(order))
 
     async def publish(self, topic: str, payload: object, **options: Any) -> Published:
         if self.is_async:
@@ -73,6 +79,11 @@ class Stage:
         if self.is_async:
             return await aio.publish_many(self.connection, messages, **options)
         return outboxd_client.publish_many(self.connection, messages, **options)
+
+
+async def done(answer: Any) -> Any:
+    """The answer of a driver, async or not."""
+    return await answer if isawaitable(answer) else answer
 
 
 def outboxd(stage: Stage, *arguments: str, table: str = "outbox") -> Any:
@@ -185,6 +196,41 @@ async def aiosqlite_() -> AsyncIterator[Stage]:
         yield Stage(SQLITE_URL, connection, transaction, write, is_async=True)
 
 
+def on_mysql(name: str, connect: Callable[..., Any], *, is_async: bool = False, **options: Any) -> None:
+    """A connection in autocommit, whose transactions begin by a statement."""
+
+    async def stage() -> AsyncIterator[Stage]:
+        connection = await done(connect(**MYSQL_LOGIN, autocommit=True, **options))
+        cursor = await done(connection.cursor())
+        await done(cursor.execute("use shop"))
+
+        @asynccontextmanager
+        async def transaction() -> AsyncIterator[None]:
+            await done(cursor.execute("begin"))
+            try:
+                yield
+                await done(connection.commit())
+            finally:
+                await done(connection.rollback())
+
+        write = lambda order: cursor.execute("insert into orders values (%s)", (order,))  # noqa: E731
+        yield Stage(MYSQL_URL, connection, transaction, write, is_async)
+        await done(connection.close())
+
+    DRIVERS[f"mysql_{name}"] = asynccontextmanager(stage)
+
+
+on_mysql(
+    "pymysql", pymysql.connect, cursorclass=pymysql.cursors.DictCursor, charset="latin1", sql_mode="NO_BACKSLASH_ESCAPES,ANSI"
+)
+on_mysql("mysqlclient", MySQLdb.connect, charset="utf8")
+on_mysql("connector", mysql.connector.connect, raw=True)
+on_mysql("connector_from_pool", mysql.connector.connect, pool_name="shop", use_pure=True)
+on_mysql("connector_aio", mysql.connector.aio.connect, is_async=True, ssl_disabled=True)
+on_mysql("aiomysql", aiomysql.connect, is_async=True)
+on_mysql("asyncmy", asyncmy.connect, is_async=True)
+
+
 def on_sqlalchemy(name: str, url: str, database: str) -> None:
     """A session and a connection on an engine."""
 
@@ -228,6 +274,9 @@ def on_async_sqlalchemy(name: str, url: str, database: str) -> None:
 on_sqlalchemy("psycopg", f"postgresql+psycopg://{SQLALCHEMY_QUERY}", POSTGRES_URL)
 on_sqlalchemy("psycopg2", f"postgresql+psycopg2://{SQLALCHEMY_QUERY}", POSTGRES_URL)
 on_sqlalchemy("sqlite", f"sqlite:///{SQLITE_FILE}", SQLITE_URL)
+on_sqlalchemy("mysql_pymysql", f"mysql+pymysql://{MYSQL_QUERY}", MYSQL_URL)
+on_sqlalchemy("mysql_connector", f"mysql+mysqlconnector://{MYSQL_QUERY}", MYSQL_URL)
+on_async_sqlalchemy("mysql_asyncmy", f"mysql+asyncmy://{MYSQL_QUERY}", MYSQL_URL)
 on_async_sqlalchemy("asyncpg", f"postgresql+asyncpg://{SQLALCHEMY_QUERY}", POSTGRES_URL)
 on_async_sqlalchemy("psycopg", f"postgresql+psycopg://{SQLALCHEMY_QUERY}", POSTGRES_URL)
 on_async_sqlalchemy("aiosqlite", f"sqlite+aiosqlite:///{SQLITE_FILE}", SQLITE_URL)
@@ -267,4 +316,5 @@ def django_stage(alias: str, database: str) -> Driver:
 
 
 DRIVERS["django_postgres"] = django_stage("default", POSTGRES_URL)
+DRIVERS["django_mysql"] = django_stage("mysql", MYSQL_URL)
 DRIVERS["django_sqlite"] = django_stage("lite", SQLITE_URL)

@@ -8,11 +8,10 @@ from itertools import count
 from uuid import uuid4
 
 import pytest
-from stages import DRIVERS, Stage, outboxd
+from stages import DRIVERS, MYSQL_URL, Stage, outboxd
 
 from outboxd_client import Insertion, Invalid, NewMessage
 
-ODD_TABLE = os.environ["ODD_TABLE"]
 ORDERS = count(1)
 
 
@@ -56,6 +55,17 @@ async def test_outboxd_lists_what_was_committed(stage: Stage) -> None:
 
 
 @on_every_driver
+async def test_a_payload_arrives_byte_for_byte(stage: Stage) -> None:
+    payload = r"""{"b": 12345678901234567890.10,  "a": "\u00e9 é 😀 \\ \" '", "b": 1E2} """
+    async with stage.begin():
+        await stage.write_order(next(ORDERS))
+        published = await stage.publish(new_topic(), payload.encode(), key="😀 ", headers={"é": "😀"})
+
+    message = outboxd(stage, "messages", "show", str(published.id))
+    assert (message["payload"], message["key"], message["headers"]) == (payload, "😀 ", {"é": "😀"})
+
+
+@on_every_driver
 async def test_a_rolled_back_transaction_leaves_no_message(stage: Stage) -> None:
     topic = new_topic()
     with pytest.raises(Crash):
@@ -79,16 +89,17 @@ async def test_publishing_outside_a_transaction_is_refused(stage: Stage) -> None
 @on_every_driver
 async def test_many_messages_keep_their_order_and_answer_duplicates(stage: Stage) -> None:
     topic = new_topic()
-    messages = [NewMessage(topic, n, dedup_key=str(n % 1200)) for n in range(1201)]
+    table = os.environ["MYSQL_ODD_TABLE" if stage.database == MYSQL_URL else "ODD_TABLE"]
+    messages = [NewMessage(topic, n, dedup_key=str(n % 1200) if n == 0 or n > 1190 else None) for n in range(1201)]
     async with stage.begin():
         await stage.write_order(next(ORDERS))
-        published = await stage.publish_many(messages, table=ODD_TABLE)
+        published = await stage.publish_many(messages, table=table)
 
     ids = [each.id for each in published[:1200]]
     assert ids == sorted(ids)
     assert published[1200].id == published[0].id
     assert [each.insertion for each in published] == [Insertion.INSERTED] * 1200 + [Insertion.DUPLICATE]
-    newest = outboxd(stage, "messages", "list", "--topic", topic, "--limit", "1", table=ODD_TABLE)
+    newest = outboxd(stage, "messages", "list", "--topic", topic, "--limit", "1", table=table)
     assert newest[0]["id"] == str(ids[-1])
 
 

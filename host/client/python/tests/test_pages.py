@@ -49,6 +49,8 @@ class DjangoOrder:
     ("comment", "driver", "order"),
     [
         ("SQLAlchemy", "sqlalchemy_session_psycopg", Order),
+        ("SQLAlchemy", "sqlalchemy_session_mysql_pymysql", Order),
+        ("PyMySQL", "mysql_pymysql", None),
         ("with Django", "django_postgres", DjangoOrder),
         ("asyncpg", "asyncpg_", None),
     ],

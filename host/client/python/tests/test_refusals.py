@@ -9,7 +9,10 @@ from contextlib import asynccontextmanager, contextmanager
 from datetime import datetime, timedelta
 from typing import Any
 
+import aiomysql
+import asyncmy
 import asyncpg
+import mysql.connector.pooling
 import psycopg
 import psycopg2.pool
 import psycopg_pool
@@ -17,7 +20,7 @@ import pytest
 import sqlalchemy
 from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import Session, sessionmaker
-from stages import DRIVERS, POSTGRES_URL, SQLALCHEMY_QUERY, SQLITE_FILE
+from stages import DRIVERS, MYSQL_LOGIN, MYSQL_QUERY, POSTGRES_URL, SQLALCHEMY_QUERY, SQLITE_FILE
 
 from outboxd_client import Invalid, aio, publish
 
@@ -64,11 +67,12 @@ def cursor_of_psycopg() -> Iterator[psycopg.Cursor[Any]]:
     [
         (lambda: psycopg_pool.ConnectionPool(POSTGRES_URL, open=True), "is a pool, which has many connections: take one"),
         (psycopg2_pool, "is a pool, which has many connections: take one"),
+        (lambda: given(mysql.connector.pooling.MySQLConnectionPool(pool_name="empty")), "is a pool"),
         (cursor_of_psycopg, "is a cursor: pass its connection"),
         (cursor_of_sqlite3, "is a cursor: pass its connection"),
         (lambda: given(ENGINE), "is an engine, which has no transaction: pass the session or connection"),
         (lambda: given(sessionmaker(ENGINE)), "is a session factory: pass the session"),
-        (lambda: given(POSTGRES_URL), "builtins.str is no connection or session of aiosqlite, asyncpg, django, psycopg, "),
+        (lambda: given(POSTGRES_URL), "builtins.str is no connection or session of aiomysql, aiosqlite, asyncmy, "),
     ],
 )
 def test_what_has_no_transaction_is_refused(make: Callable[[], Any], advice: str) -> None:
@@ -81,6 +85,8 @@ def test_what_has_no_transaction_is_refused(make: Callable[[], Any], advice: str
     [
         (lambda: asyncpg.create_pool(POSTGRES_URL, min_size=0), "is a pool, which has many connections: take one"),
         (lambda: psycopg_pool.AsyncConnectionPool(POSTGRES_URL, open=False), "is a pool, which has many connections: take one"),
+        (lambda: aiomysql.create_pool(**MYSQL_LOGIN), "is a pool"),
+        (lambda: asyncmy.create_pool(**MYSQL_LOGIN), "is a pool"),
         (lambda: given_async(ASYNC_ENGINE), "is an engine, which has no transaction: pass the session or connection"),
         (lambda: given_async(async_sessionmaker(ASYNC_ENGINE)), "is a session factory: pass the session"),
         (lambda: given_async(None), "NoneType is no connection or session of"),
@@ -106,7 +112,10 @@ async def given_async(value: object) -> AsyncIterator[object]:
 
 
 @pytest.mark.parametrize(
-    "url", [f"postgresql+{name}://{SQLALCHEMY_QUERY}" for name in ("psycopg", "psycopg2")] + [f"sqlite:///{SQLITE_FILE}"]
+    "url",
+    [f"postgresql+{name}://{SQLALCHEMY_QUERY}" for name in ("psycopg", "psycopg2")]
+    + [f"mysql+{name}://{MYSQL_QUERY}" for name in ("pymysql", "mysqldb", "mysqlconnector")]
+    + [f"sqlite:///{SQLITE_FILE}"],
 )
 def test_an_engine_in_autocommit_is_refused(url: str) -> None:
     engine = sqlalchemy.create_engine(url, isolation_level="AUTOCOMMIT")
@@ -115,7 +124,10 @@ def test_an_engine_in_autocommit_is_refused(url: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "url", [f"postgresql+{name}://{SQLALCHEMY_QUERY}" for name in ("psycopg", "asyncpg")] + [f"sqlite+aiosqlite:///{SQLITE_FILE}"]
+    "url",
+    [f"postgresql+{name}://{SQLALCHEMY_QUERY}" for name in ("psycopg", "asyncpg")]
+    + [f"mysql+{name}://{MYSQL_QUERY}" for name in ("aiomysql", "asyncmy")]
+    + [f"sqlite+aiosqlite:///{SQLITE_FILE}"],
 )
 def test_an_async_engine_in_autocommit_is_refused(url: str) -> None:
     async def refused() -> None:

@@ -1,6 +1,7 @@
 //! Tests of the real binary, on every database.
 
 mod admin_page;
+mod aws;
 mod bad_input;
 mod canary;
 mod cli;

@@ -93,7 +93,7 @@ fn without_hashes(component: &[u8]) -> Vec<u8> {
 
 #[test]
 fn the_program_embeds_what_the_sources_of_its_plugins_build() {
-    for name in ["broker", "print", "redis", "webhook"] {
+    for name in ["aws", "broker", "print", "redis", "webhook"] {
         let embedded = std::fs::read(plugins().join(name).with_extension("wasm")).expect("an embedded component");
         let built = std::fs::read(guests::plugin(name)).expect("a component");
 

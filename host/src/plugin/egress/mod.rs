@@ -5,11 +5,12 @@
 //!
 //! A version sends through its [`gateway`], which owns a pool of connections. [`call`] holds the budget of one call;
 //! [`send`] carries a request out under it, [`hooks`] does so for `wasi:http`, [`tcp`] for raw connections,
-//! [`broker_send`] for brokers. [`notes`] tells the outcome what was seen.
+//! [`broker_send`] for brokers. [`notes`] tells the outcome what was seen. [`aws`] signs a request that asks for it.
 //!
 //! Absent on purpose: redirects, proxies from the environment, decompression, HTTP/2.
 
 mod addresses;
+mod aws;
 mod body;
 mod broker_ids;
 mod broker_script;
@@ -24,10 +25,12 @@ mod hooks;
 mod last_response;
 mod notes;
 mod origin;
+mod percent;
 mod policy;
 mod receipt;
 mod script;
 mod send;
+mod sigv4;
 mod target;
 mod tcp;
 mod tcp_peer;

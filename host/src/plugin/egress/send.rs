@@ -10,6 +10,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
 use tracing::debug;
 
+use super::aws;
 use super::body::{AnswerBody, BodyWaits, RequestBody, ResponseBody};
 use super::call::CallEgress;
 use super::destination::Destination;
@@ -20,6 +21,7 @@ use super::origin::Asked;
 use super::policy::{self, Piece};
 use super::receipt::{RawStatus, is_receipt};
 use super::script::WrittenUrl;
+use super::sigv4::AwsSigner;
 use super::target::{Awaited, Signal};
 use super::url::Url;
 
@@ -97,12 +99,16 @@ impl CallEgress {
         })?;
         let admitted = self.try_admit_to(&destination, headers).map_err(|error| self.noted(error));
         let (mut headers, under_way) = admitted?;
+        let signer = self.aws_signer(&headers, &destination).map_err(|error| self.noted(error))?;
         headers.entry(USER_AGENT).or_insert(HeaderValue::from_static(concat!("outboxd/", env!("CARGO_PKG_VERSION"))));
         let mut request = Request::new(());
         *request.method_mut() = method;
         *request.uri_mut() = url.uri;
         *request.headers_mut() = headers;
         request.extensions_mut().insert(WrittenUrl(url.written));
+        if let Some(signer) = signer {
+            request.extensions_mut().insert(signer);
+        }
         Ok((destination, request, under_way))
     }
 
@@ -205,6 +211,9 @@ impl CallEgress {
             Transport::Network(client) => client,
             Transport::Script(script) => return script.answer(request).await,
         };
+        if let Some(signer) = request.extensions_mut().remove::<AwsSigner>() {
+            request = aws::signed(request, &signer).await?;
+        }
         let method = request.method().clone();
         let mut connection = capture_connection(&mut request);
         let mut response = std::pin::pin!(client.request(request));

@@ -9,6 +9,7 @@ use super::destination::{Destination, HostPattern, is_odd};
 use super::error::EgressError;
 use super::gateway::Transport;
 use super::origin::Asked;
+use super::percent;
 use super::policy::{Piece, placeholders};
 
 /// The URL that a request goes to.
@@ -137,11 +138,7 @@ impl Place {
             Place::Path => b"-._~!$&'()*+,;=:@/",
             Place::Query => b"-._~",
         };
-        let encode = |byte: u8| match byte.is_ascii_alphanumeric() || stays.contains(&byte) {
-            true => char::from(byte).to_string(),
-            false => format!("%{byte:02X}"),
-        };
-        secret.bytes().map(encode).collect()
+        percent::encoded(secret.as_bytes(), stays)
     }
 }
 

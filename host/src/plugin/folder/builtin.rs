@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 /// The ready plugins in this program, by the name that a manifest gives them. `tests/build-plugins` writes the files.
-static COMPONENTS: [(&str, &[u8]); 4] = [
+static COMPONENTS: [(&str, &[u8]); 5] = [
+    ("builtin:aws", include_bytes!("../../../../plugins/aws.wasm")),
     ("builtin:broker", include_bytes!("../../../../plugins/broker.wasm")),
     ("builtin:print", include_bytes!("../../../../plugins/print.wasm")),
     ("builtin:redis", include_bytes!("../../../../plugins/redis.wasm")),

@@ -1,0 +1,162 @@
+//! A message in the terms that SQS and SNS share, within their limits.
+
+use std::collections::BTreeMap;
+
+use md5::{Digest, Md5};
+use outboxd_placeholders::Fields;
+
+use crate::settings::Settings;
+
+/// The most that any queue or topic takes, body and attributes together. A larger message is dead. Bytes.
+const MESSAGE_BYTES_MAX: usize = 1 << 20;
+
+/// The most attributes that SQS takes. SNS takes more, and then fails to pass the message on to a queue.
+const ATTRIBUTES_MAX: usize = 10;
+
+/// The longest id of a group; a longer key is hashed. Bytes.
+const GROUP_BYTES_MAX: usize = 128;
+
+const CHOOSE_HEADERS: &str = "set `headers = \"none\"` and choose attributes by \"attribute.NAME\" in [settings]";
+
+#[derive(Debug)]
+pub struct Outgoing<'a> {
+    pub body: &'a str,
+    pub attributes: BTreeMap<String, String>,
+    /// The ids of group and deduplication that are sent, by the name of their parameter.
+    pub ids: Vec<(&'static str, String)>,
+}
+
+impl<'a> Outgoing<'a> {
+    /// The error says why no attempt could send the message.
+    pub fn new(
+        message: &Fields<'_>,
+        payload: &'a [u8],
+        settings: &Settings,
+        is_fifo: bool,
+        traceparent: Option<String>,
+    ) -> Result<Self, String> {
+        let body = str::from_utf8(payload).map_err(|error| format!("the payload is no text: {error}"))?;
+        let attributes = attributes(message, settings, traceparent)?;
+        let bytes = attributes
+            .iter()
+            .fold(body.len(), |bytes, (name, value)| bytes + name.len() + "String".len() + value.len());
+        if bytes > MESSAGE_BYTES_MAX {
+            return Err(format!(
+                "the message has {bytes} bytes with its attributes, and AWS takes {MESSAGE_BYTES_MAX}; publish a reference to the data"
+            ));
+        }
+        let group = match &settings.group {
+            Some(template) => Some(template.text(message)?),
+            None => is_fifo.then(|| message.key.unwrap_or(message.id).to_owned()),
+        };
+        let mut ids = Vec::from_iter(group.map(|group| ("MessageGroupId", group_id(group))));
+        ids.extend(is_fifo.then(|| ("MessageDeduplicationId", message.id.to_owned())));
+        Ok(Outgoing { body, attributes, ids })
+    }
+}
+
+fn attributes(
+    message: &Fields<'_>,
+    settings: &Settings,
+    traceparent: Option<String>,
+) -> Result<BTreeMap<String, String>, String> {
+    let mut attributes = BTreeMap::new();
+    if settings.sends_headers {
+        attributes.extend(message.headers.iter().cloned());
+    }
+    for (name, template) in &settings.attributes {
+        attributes.insert(name.clone(), template.text(message)?);
+    }
+    let own = [
+        ("outboxd-id", message.id),
+        ("outboxd-topic", message.topic),
+        ("outboxd-key", message.key.unwrap_or_default()),
+    ];
+    attributes.extend(own.map(|(name, value)| (name.into(), value.into())));
+    // AWS refuses an empty value.
+    attributes.retain(|_, value| !value.is_empty());
+    for name in attributes.keys() {
+        check_attribute_name(name).map_err(|why| format!("the header {why}; {CHOOSE_HEADERS}"))?;
+    }
+    let count = attributes.len();
+    if count > ATTRIBUTES_MAX {
+        return Err(format!("the message has {count} attributes, and AWS takes {ATTRIBUTES_MAX}; {CHOOSE_HEADERS}"));
+    }
+    // A message must not die because traces are on.
+    if count < ATTRIBUTES_MAX {
+        attributes.extend(traceparent.map(|parent| ("traceparent".into(), parent)));
+    }
+    Ok(attributes)
+}
+
+pub fn check_attribute_name(name: &str) -> Result<(), String> {
+    let is_word =
+        |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
+    let is_reserved = ["aws.", "amazon."].iter().any(|prefix| name.to_ascii_lowercase().starts_with(prefix));
+    if name.len() > 256 || is_reserved || !name.split('.').all(is_word) {
+        return Err(format!(
+            "{name:?} is no name for an attribute (up to 256 letters, digits, \"_\", \"-\" and inner dots; not \"aws.…\" or \"amazon.…\")"
+        ));
+    }
+    Ok(())
+}
+
+/// The key itself if AWS takes it, else its hash. Two keys with one hash would only share their order.
+fn group_id(key: String) -> String {
+    let fits = (1..=GROUP_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic());
+    if fits { key } else { md5(&key) }
+}
+
+pub fn md5(text: &str) -> String {
+    format!("{:032x}", u128::from_be_bytes(Md5::digest(text).into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::tests::{TOPIC, pairs};
+
+    const ORDER: Fields = Fields { id: "m-1", topic: "orders", key: None, headers: &[] };
+
+    fn sent(message: &Fields<'_>, settings: &[(&str, &str)], is_fifo: bool) -> Result<Outgoing<'static>, String> {
+        let settings = Settings::parse(pairs(&[&[TOPIC], settings].concat()))?;
+        Outgoing::new(message, b"{}", &settings, is_fifo, Some("00-trace".into()))
+    }
+
+    #[test]
+    fn the_group_is_the_key_or_its_hash_or_the_id() {
+        let long = "k".repeat(129);
+        let group = |key| sent(&Fields { key, ..ORDER }, &[], true).unwrap().ids.remove(0).1;
+
+        assert_eq!(group(Some(&long[1..])), long[1..]);
+        assert_eq!(group(Some(&long)), md5(&long));
+        assert_eq!(group(Some("message digest")), "f96b697d7cb7938d525a2f31aaf161d0");
+        assert_eq!(group(None), "m-1");
+    }
+
+    #[test]
+    fn a_standard_queue_gets_a_group_only_by_the_setting() {
+        assert_eq!(sent(&ORDER, &[], false).unwrap().ids, []);
+        assert_eq!(sent(&ORDER, &[("group", "{topic}")], false).unwrap().ids, [("MessageGroupId", "orders".into())]);
+    }
+
+    #[test]
+    fn the_trace_gives_way_to_headers_and_too_many_headers_can_be_left_out() {
+        let headers: Vec<_> = (0..9).map(|n| (format!("h{n}"), "v".into())).collect();
+        let with = |count: usize, settings| sent(&Fields { headers: &headers[..count], ..ORDER }, settings, false);
+
+        assert!(!with(8, &[]).unwrap().attributes.contains_key("traceparent"));
+        assert!(with(9, &[]).unwrap_err().starts_with("the message has 11 attributes"));
+        let chosen = with(9, &[("headers", "none"), ("attribute.a", "{header.h8}")]).unwrap().attributes;
+        assert_eq!(Vec::from_iter(chosen.keys()), ["a", "outboxd-id", "outboxd-topic", "traceparent"]);
+    }
+
+    #[test]
+    fn a_header_cannot_pass_for_id_or_key_and_an_odd_name_is_refused() {
+        let with =
+            |headers| sent(&Fields { headers: &pairs(headers), ..ORDER }, &[], false).map(|sent| sent.attributes);
+
+        assert_eq!(with(&[("outboxd-id", "other"), ("outboxd-key", "other"), ("empty", "")]), with(&[]));
+        assert!(with(&[("a b", "v")]).unwrap_err().starts_with("the header \"a b\" is no name"));
+    }
+}

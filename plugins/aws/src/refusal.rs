@@ -1,0 +1,76 @@
+//! An answer of AWS that is no receipt, and its meaning for the message.
+
+use outboxd_plugin::http::Answer;
+use serde_json::Value;
+
+/// The most that a reason quotes. Characters.
+const EXCERPT_MAX: usize = 300;
+
+pub struct Refusal {
+    pub cause: Cause,
+    pub reason: String,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// No further attempt would pass.
+    Message,
+    Throttling,
+    /// Keys, rights, a missing queue, a fault of AWS: all may be mended while the message waits.
+    Other,
+}
+
+impl Refusal {
+    /// Reads an error in JSON or XML.
+    pub fn of(answer: &Answer) -> Refusal {
+        let (status, body) = (answer.status, answer.text());
+        let json: Value = serde_json::from_str(&body).unwrap_or_default();
+        let code = json["__type"].as_str().and_then(|name| name.rsplit('#').next()).or(element(&body, "Code"));
+        let text = json["message"].as_str().or(json["Message"].as_str()).or(element(&body, "Message")).unwrap_or(&body);
+        let code = code.unwrap_or("without a receipt");
+        let excerpt: String =
+            text.chars().take(EXCERPT_MAX).map(|char| if char.is_control() { ' ' } else { char }).collect();
+        Refusal { cause: cause(status, code, text), reason: format!("answered {status} {code}: {excerpt}") }
+    }
+}
+
+fn cause(status: u16, code: &str, text: &str) -> Cause {
+    // One code serves for a message that is too large and for a wrong address.
+    let is_too_large = code.starts_with("InvalidParameter")
+        && ["Message must be shorter", "Message too long"].iter().any(|words| text.contains(words));
+    if status == 413 || is_too_large || code == "InvalidMessageContents" {
+        Cause::Message
+    } else if status == 429 || code.contains("Throttl") {
+        Cause::Throttling
+    } else {
+        Cause::Other
+    }
+}
+
+/// The text of the first XML element of this name.
+pub fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+    Some(xml.split_once(&format!("<{name}>"))?.1.split_once(&format!("</{name}>"))?.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_fault_of_the_message_ends_it() {
+        for (status, body, cause) in [
+            (400, r#"{"__type": "com.amazonaws.sqs#InvalidMessageContents"}"#, Cause::Message),
+            (
+                400,
+                "<Code>InvalidParameter</Code><Message>Invalid parameter: Message too long</Message>",
+                Cause::Message,
+            ),
+            (400, "<Code>InvalidParameter</Code><Message>Invalid parameter: TopicArn</Message>", Cause::Other),
+            (400, r#"{"__type": "com.amazonaws.sqs#RequestThrottled"}"#, Cause::Throttling),
+            (400, "<Code>KMSThrottling</Code>", Cause::Throttling),
+            (502, "[1]", Cause::Other),
+        ] {
+            assert_eq!(Refusal::of(&Answer { status, headers: vec![], body: body.into() }).cause, cause, "{body}");
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The manifest's `[settings]`, as the plugin means them. README.md describes each.
+
+use outboxd_placeholders::{Fields, Template};
+
+use crate::outgoing::check_attribute_name;
+use crate::target::{Service, Target};
+
+const KNOWN: &str = "queue_url, topic_arn, region, endpoint, group, headers, attribute.NAME, access_key_id, secret_access_key, session_token";
+
+#[derive(Debug, Default)]
+pub struct Settings {
+    service: Service,
+    address: Template,
+    endpoint: Option<String>,
+    region: Option<String>,
+    pub group: Option<Template>,
+    pub sends_headers: bool,
+    pub attributes: Vec<(String, Template)>,
+    /// The name of a secret, like the next two.
+    pub access_key_id: String,
+    pub secret_access_key: String,
+    pub session_token: Option<String>,
+}
+
+impl Settings {
+    pub fn parse(entries: Vec<(String, String)>) -> Result<Settings, String> {
+        let mut settings = Settings {
+            sends_headers: true,
+            access_key_id: "AWS_ACCESS_KEY_ID".into(),
+            secret_access_key: "AWS_SECRET_ACCESS_KEY".into(),
+            ..Settings::default()
+        };
+        let mut addresses = vec![];
+        for (name, value) in entries {
+            if value.contains("{{") {
+                return Err(format!("setting `{name}` takes no {{{{secret:NAME}}}}; keys are named without braces"));
+            }
+            match name.as_str() {
+                "queue_url" => addresses.push((Service::Sqs, name, value)),
+                "topic_arn" => addresses.push((Service::Sns, name, value)),
+                "region" => settings.region = Some(value),
+                "endpoint" => settings.endpoint = Some(value),
+                "group" => settings.group = Some(Template::setting(&name, &value)?),
+                "headers" => settings.sends_headers = sends_headers(&value)?,
+                "access_key_id" => settings.access_key_id = value,
+                "secret_access_key" => settings.secret_access_key = value,
+                "session_token" => settings.session_token = Some(value),
+                _ => settings.attributes.push(attribute(&name, &value)?),
+            }
+        }
+        let [(service, name, address)] = &addresses[..] else {
+            return Err("[settings] of the manifest need either `queue_url` for SQS or `topic_arn` for SNS".into());
+        };
+        (settings.service, settings.address) = (*service, Template::setting(name, address)?);
+        // A mistake in the address itself must not pass for the fault of each message.
+        settings.target_at(address).map_err(|why| format!("setting `{name}`: {why}"))?;
+        Ok(settings)
+    }
+
+    /// The queue or topic of a message. Its values are encoded as in a URL, so that none leaves its place in the address.
+    pub fn target(&self, message: &Fields<'_>) -> Result<Target, String> {
+        self.target_at(&self.address.url(message)?)
+    }
+
+    fn target_at(&self, address: &str) -> Result<Target, String> {
+        Target::new(self.service, address, self.endpoint.as_deref(), self.region.as_deref())
+    }
+}
+
+fn sends_headers(value: &str) -> Result<bool, String> {
+    match value {
+        "all" | "none" => Ok(value == "all"),
+        _ => Err(format!("setting `headers` is {value:?}; it can be \"all\" or \"none\"")),
+    }
+}
+
+fn attribute(setting: &str, value: &str) -> Result<(String, Template), String> {
+    let name =
+        setting.strip_prefix("attribute.").ok_or_else(|| format!("unknown setting {setting:?}; known: {KNOWN}"))?;
+    check_attribute_name(name).map_err(|why| format!("setting `{setting}`: {why}"))?;
+    Ok((name.into(), Template::setting(setting, value)?))
+}
+
+#[cfg(test)]
+pub mod tests {
+    use super::*;
+
+    pub const TOPIC: (&str, &str) = ("topic_arn", "arn:aws:sns:eu-west-1:1:{key}");
+
+    pub fn pairs(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
+        pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    }
+
+    #[test]
+    fn a_wrong_setting_is_named() {
+        for (entries, said) in [
+            (&[][..], "need either `queue_url`"),
+            (&[TOPIC, ("queue_url", "http://localhost/1/q")], "need either `queue_url`"),
+            (&[("queue_url", "orders")], "`queue_url`: \"orders\" is no URL of a queue"),
+            (&[("queue_url", "http://localhost/1/q")], "add the setting `region`"),
+            (&[("topic_arn", "arn:aws:sqs:eu-west-1:1:q")], "is no ARN of a topic"),
+            (&[("topic_arn", "arn:aws:sns:{key}:1:t")], "\"{key}\" is no region"),
+            (&[TOPIC, ("headers", "some")], "\"all\" or \"none\""),
+            (&[TOPIC, ("attribute.AWS.x", "1")], "is no name for an attribute"),
+            (&[TOPIC, ("session_token", "{{secret:T}}")], "without braces"),
+            (&[TOPIC, ("queue", "q")], "unknown setting \"queue\""),
+        ] {
+            let error = Settings::parse(pairs(entries)).unwrap_err();
+
+            assert!(error.contains(said), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_value_cannot_leave_its_place_in_an_address() {
+        let message = Fields { id: "m-1", topic: "orders", key: Some("a:b/c"), headers: &[] };
+
+        let target = Settings::parse(pairs(&[TOPIC])).unwrap().target(&message).unwrap();
+
+        assert_eq!(target.address, "arn:aws:sns:eu-west-1:1:a%3Ab%2Fc");
+    }
+}

@@ -35,7 +35,7 @@ const EXAMPLES = [
 ] as const;
 
 for (const [comment, driver] of EXAMPLES) {
-  test(`the page on publishing places an order: ${driver}`, async () => {
+  test(`the page on publishing places an order: ${driver}`, async (context) => {
     const section = readFileSync(String(process.env['PUBLISH_PAGE']), 'utf8').split('\n## TypeScript and JavaScript\n')[1];
     const example = examples(String(section)).find((each) => each.includes(comment));
     const file = join(process.cwd(), `page-${randomUUID()}.js`);
@@ -43,9 +43,9 @@ for (const [comment, driver] of EXAMPLES) {
     const order = randomInt(2 ** 40);
     const stage = await DRIVERS[driver]?.();
     assert.ok(stage);
+    context.after(() => stage.close());
 
     await (await import(file)).placeOrder(stage.outside, order);
-    await stage.close();
 
     const [newest] = outboxd(stage, ['messages', 'list', '--topic', 'orders.created', '--limit', '1']);
     assert.deepEqual(JSON.parse(outboxd(stage, ['messages', 'show', newest.id]).payload), { order });

@@ -34,7 +34,8 @@ pub use source::Source;
 /// Settings from flags, environment and `outboxd.toml`, with defaults for the others.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// `sqlite:PATH` or `postgres://…`. Default `sqlite:outbox.db`. It may hold a password, so it is never shown whole.
+    /// `sqlite:PATH`, `postgres://…` or `mysql://…`. Default `sqlite:outbox.db`. It may hold a password, so it is never
+    /// shown whole.
     pub database: String,
     pub database_from: Source,
     /// Name of the outbox table. Default `outbox`.

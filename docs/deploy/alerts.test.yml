@@ -3,6 +3,7 @@ rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:
   - interval: 1m
+    external_labels: { outbox_page: "https://outboxd.example" }
     input_series:
       - { series: 'outboxd_oldest_due_seconds{topic="orders", instance="a"}', values: '0+60x20' }
       - { series: 'outboxd_oldest_due_seconds{topic="quick", instance="a"}', values: '1x20' }
@@ -34,7 +35,9 @@ tests:
         eval_time: 12m
         exp_alerts:
           - exp_labels: { severity: page, job: outboxd, instance: b }
-            exp_annotations: { summary: "relay b does not answer" }
+            exp_annotations:
+              summary: "relay b does not answer"
+              page: "https://outboxd.example/"
       - alertname: OutboxdMessagesLate
         eval_time: 8m
         exp_alerts: []
@@ -42,7 +45,9 @@ tests:
         eval_time: 12m
         exp_alerts:
           - exp_labels: { severity: page, topic: orders }
-            exp_annotations: { summary: "the oldest due message of topic orders has waited 12m 0s" }
+            exp_annotations:
+              summary: "the oldest due message of topic orders has waited 12m 0s"
+              page: "https://outboxd.example/messages?state=pending&topic=orders"
       - alertname: OutboxdDeadLetters
         eval_time: 14m
         exp_alerts: []
@@ -50,7 +55,9 @@ tests:
         eval_time: 15m
         exp_alerts:
           - exp_labels: { severity: ticket, topic: orders }
-            exp_annotations: { summary: "messages of topic orders died; see: outboxd messages list --state dead" }
+            exp_annotations:
+              summary: "messages of topic orders died; see: outboxd messages list --state dead"
+              page: "https://outboxd.example/failures?topic=orders"
       - alertname: OutboxdDeadLetters
         eval_time: 26m
         exp_alerts: []
@@ -58,7 +65,9 @@ tests:
         eval_time: 32m
         exp_alerts:
           - exp_labels: { severity: ticket, topic: mail }
-            exp_annotations: { summary: "messages of topic mail died; see: outboxd messages list --state dead" }
+            exp_annotations:
+              summary: "messages of topic mail died; see: outboxd messages list --state dead"
+              page: "https://outboxd.example/failures?topic=mail"
       - alertname: OutboxdKeysBlocked
         eval_time: 15m
         exp_alerts: []
@@ -66,12 +75,16 @@ tests:
         eval_time: 17m
         exp_alerts:
           - exp_labels: { severity: ticket, topic: orders }
-            exp_annotations: { summary: "2 keys of topic orders wait behind a dead letter; see: outboxd keys --state blocked" }
+            exp_annotations:
+              summary: "2 keys of topic orders wait behind a dead letter; see: outboxd keys --state blocked"
+              page: "https://outboxd.example/keys?state=blocked&topic=orders"
       - alertname: OutboxdTopicParked
         eval_time: 9m
         exp_alerts:
           - exp_labels: { severity: page, topic: orders }
-            exp_annotations: { summary: "topic orders waits: its plugin is unhealthy; see: outboxd plugin list" }
+            exp_annotations:
+              summary: "topic orders waits: its plugin is unhealthy; see: outboxd plugin list"
+              page: "https://outboxd.example/#plugins"
       - alertname: OutboxdTopicUnrouted
         eval_time: 9m
         exp_alerts: []
@@ -80,17 +93,23 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: { severity: ticket, topic: mail }
-            exp_annotations: { summary: "messages of topic mail wait: no relay has a plugin for it" }
+            exp_annotations:
+              summary: "messages of topic mail wait: no relay has a plugin for it"
+              page: "https://outboxd.example/#plugins"
       - alertname: OutboxdSettlesFenced
         eval_time: 12m
         exp_alerts:
           - exp_labels: { severity: ticket, instance: a }
-            exp_annotations: { summary: "relay a lost leases: messages came twice; is the host stalled, or relay.lease too short?" }
+            exp_annotations:
+              summary: "relay a lost leases: messages came twice; is the host stalled, or relay.lease too short?"
+              page: "https://outboxd.example/failures"
       - alertname: OutboxdSettlesUnknown
         eval_time: 12m
         exp_alerts:
           - exp_labels: { severity: ticket, instance: b }
-            exp_annotations: { summary: "relay b could not learn what became of results: the database was away or slow" }
+            exp_annotations:
+              summary: "relay b could not learn what became of results: the database was away or slow"
+              page: "https://outboxd.example/"
       - alertname: OutboxdListenerLost
         eval_time: 10m
         exp_alerts: []
@@ -98,7 +117,9 @@ tests:
         eval_time: 11m
         exp_alerts:
           - exp_labels: { severity: ticket, instance: a }
-            exp_annotations: { summary: "relay a hears no notification: messages wait for its poll" }
+            exp_annotations:
+              summary: "relay a hears no notification: messages wait for its poll"
+              page: "https://outboxd.example/"
       - alertname: OutboxdSnapshotHeld
         eval_time: 15m
         exp_alerts: []
@@ -108,3 +129,4 @@ tests:
           - exp_labels: { severity: ticket }
             exp_annotations:
               summary: "a transaction keeps dead rows for 16m 0s already, and claims get slower; who: outboxd doctor"
+              page: "https://outboxd.example/"

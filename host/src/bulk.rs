@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use outboxd_store::{OutboxAdmin, Selection, StoreError};
+use outboxd_store::{Changed, OutboxAdmin, Selection, StoreError};
 use serde::Serialize;
 
 /// Most rows that one statement changes, if messages are selected by a filter.
-const BATCH: u32 = 500;
+pub const BATCH: u32 = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
@@ -26,12 +26,24 @@ pub struct Done {
     pub more: bool,
 }
 
+impl From<Changed> for Done {
+    fn from(changed: Changed) -> Self {
+        Done { changed: u64::from(changed == Changed::Yes), more: false }
+    }
+}
+
 /// An error of the store, with the number of messages that were changed before.
 #[derive(Debug, thiserror::Error)]
 #[error("{}{error}", after(.changed))]
 pub struct Broken {
     pub changed: u64,
     pub error: StoreError,
+}
+
+impl From<StoreError> for Broken {
+    fn from(error: StoreError) -> Self {
+        Broken { changed: 0, error }
+    }
 }
 
 fn after(changed: &u64) -> String {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::{Admission, Checkpoint, Claim, FollowUp, Order, Outcome, Rate, RetryPolicy, Target};
+use outboxd_core::{Admission, Checkpoint, Claim, Clues, FollowUp, Order, Outcome, Rate, RetryPolicy, Target};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -57,6 +57,8 @@ pub struct Handled {
     pub digest: Option<Arc<str>>,
     pub http_status: Option<u16>,
     pub response_excerpt: Option<String>,
+    /// Further details, if the attempt has failed.
+    pub clues: Option<Box<Clues>>,
     /// The plugin asked that the message's key rest for this time.
     pub pause_key: Option<Duration>,
     /// How the target behaved, as the host saw it.
@@ -77,6 +79,7 @@ impl Handled {
             digest: None,
             http_status: None,
             response_excerpt: None,
+            clues: None,
             pause_key: None,
             target: Target::Unseen,
             retry_after: None,

@@ -11,6 +11,7 @@ pub mod toml_reader;
 pub mod brokers;
 pub mod bulk;
 pub mod chores;
+pub mod operator;
 pub mod plugin;
 pub mod relay;
 

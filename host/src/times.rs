@@ -1,6 +1,44 @@
-//! Writes moments and spans of time for people.
+//! Reads and writes moments and spans of time for people.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+const DAY_MS: i64 = 86_400_000;
+
+/// The clock of this machine. Milliseconds since the epoch.
+pub fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as i64)
+}
+
+/// Reads `2h` (before now), `02:14` (its latest time), `2026-11-30` or `2026-11-30T02:14:05Z`. All are UTC.
+pub fn parse_moment(text: &str, now_ms: i64) -> Option<i64> {
+    let text = text.trim().trim_end_matches(" UTC").trim_end_matches(" ago").trim_end_matches('Z');
+    if let Ok(ago) = humantime::parse_duration(text) {
+        return Some(now_ms.saturating_sub(i64::try_from(ago.as_millis()).unwrap_or(i64::MAX)));
+    }
+    let dated = |text: &str| {
+        let time = ["", ":00", "T00:00:00"]
+            .iter()
+            .find_map(|rest| humantime::parse_rfc3339_weak(&format!("{text}{rest}")).ok())?;
+        Some(time.duration_since(UNIX_EPOCH).ok()?.as_millis() as i64)
+    };
+    dated(text).or_else(|| Some(now_ms - (now_ms - dated(&format!("1970-01-01T{text}"))?).rem_euclid(DAY_MS)))
+}
+
+/// Writes a moment in UTC as `02:14:05`, with its date unless that is today's.
+pub fn clock(ms_since_epoch: i64) -> String {
+    let whole = moment(ms_since_epoch);
+    match whole.trim_end_matches('Z').split_once('T') {
+        Some((_, time)) if ms_since_epoch / DAY_MS == now_ms() / DAY_MS => time.into(),
+        Some((date, time)) => format!("{date} {time}"),
+        None => whole,
+    }
+}
+
+/// Writes [`clock`] without its seconds.
+pub fn minute(ms_since_epoch: i64) -> String {
+    let clock = clock(ms_since_epoch);
+    clock.rsplit_once(':').map_or(clock.as_str(), |(minute, _)| minute).into()
+}
 
 /// Writes a moment as `2026-11-30T01:02:03Z`.
 pub fn moment(ms_since_epoch: i64) -> String {
@@ -19,8 +57,7 @@ pub fn span(ms: u64) -> String {
 
 /// Writes a moment as `5m ago` or `in 5m`, by the clock of this machine.
 pub fn relative(ms_since_epoch: i64) -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as i64);
-    match ms_since_epoch.saturating_sub(now) {
+    match ms_since_epoch.saturating_sub(now_ms()) {
         ahead if ahead > 0 => format!("in {}", span(ahead.unsigned_abs())),
         behind => format!("{} ago", span(behind.unsigned_abs())),
     }
@@ -29,6 +66,18 @@ pub fn relative(ms_since_epoch: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_of_day_means_its_latest_one() {
+        let read = |text| parse_moment(text, DAY_MS + 3 * 3_600_000).map(moment);
+
+        assert_eq!(read("02:14").unwrap(), "1970-01-02T02:14:00Z");
+        assert_eq!(read("23:00:05 UTC").unwrap(), "1970-01-01T23:00:05Z");
+        assert_eq!(read("2h").unwrap(), "1970-01-02T01:00:00Z");
+        assert_eq!(read("2026-11-30").unwrap(), "2026-11-30T00:00:00Z");
+        assert_eq!(read("2026-11-30 02:14").unwrap(), "2026-11-30T02:14:00Z");
+        assert_eq!(["yesterday", "25:00", "2026-11-30T02:14:00+02:00", ""].map(read), [None, None, None, None]);
+    }
 
     #[test]
     fn a_span_has_its_two_largest_units() {

@@ -86,6 +86,32 @@ create table if not exists {keys} (
     index free (topic, is_free, free_at, `key`)
 ) engine = InnoDB row_format = dynamic character set utf8mb4 collate utf8mb4_bin;
 
+-- The changes that people made. The count is null while a change runs, and stays so if its process ends half-way.
+create table if not exists {interventions} (
+    id varchar(36) primary key,
+    made_at datetime(6) not null,
+    who text not null,
+    via text not null,
+    action text not null,
+    what text not null,
+    changed bigint,
+    -- The list reads this index backwards.
+    unique (made_at, id)
+) engine = InnoDB row_format = dynamic character set utf8mb4 collate utf8mb4_bin;
+
+-- Sums of the attempts of all relays, by the minute for an hour and by the half hour for a day. Slots count from the epoch.
+create table if not exists {tallies} (
+    slot_ms bigint not null,
+    slot bigint not null,
+    topic varbinary(500) not null,
+    -- The cause of the failed attempts; empty beside the other numbers.
+    cause varbinary(500) not null,
+    delivered bigint not null,
+    failed bigint not null,
+    waited_ms bigint not null,
+    primary key (slot_ms, slot, topic, cause)
+) engine = InnoDB row_format = dynamic character set utf8mb4 collate utf8mb4_bin;
+
 -- The messages with ids, topics and keys as text, for people.
 create or replace sql security invoker view {readable} as
 select

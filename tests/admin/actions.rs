@@ -207,7 +207,7 @@ async fn pages_of_a_list_show_each_message_once() {
             let selector = scraper::Selector::parse(css).expect("a selector");
             page.select(&selector).map(|element| element.attr(name).expect("it has one").to_owned()).collect()
         };
-        seen.extend(attributes("input[name=id]", "value"));
+        seen.extend(attributes(".rows input[name=id]", "value"));
         next = attributes("a[rel=next]", "href").pop();
         pages += 1;
     }

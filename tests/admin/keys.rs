@@ -25,6 +25,16 @@ async fn blocked() -> (Arc<MemoryStore>, MessageId) {
     (store, claim.message.id)
 }
 
+#[tokio::test]
+async fn a_form_lets_the_selected_keys_go_on() {
+    let admin = admin(blocked().await.0, vec![], vec![]);
+
+    let answer = submit(&admin, "/do/keys/skip", r#"chosen=["orders","other"]&chosen=["orders","a"]"#).await;
+
+    assert_eq!(answer.location, "/?done=skip&changed=1&more=false");
+    assert_eq!(submit(&admin, "/do/keys/skip", "back=/keys").await.status, StatusCode::BAD_REQUEST);
+}
+
 /// docs/keys.md: "The [admin page](admin.md) shows the same under Keys"
 #[tokio::test]
 async fn the_page_shows_what_blocks_a_key_and_a_form_redrives_it() {

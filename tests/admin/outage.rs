@@ -9,10 +9,11 @@ use axum::http::StatusCode;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use outboxd::bulk::{self, Change, Done};
 use outboxd::metrics::watch_until;
-use outboxd_core::{MessageId, Reason};
+use outboxd_core::{Checkpoint, MessageId, Reason};
 use outboxd_store::{
-    Changed, Finished, KeyFilter, KeySummary, MemoryMessage, MemoryStore, MessageDetail, MessageFilter, MessageSummary,
-    OutboxAdmin, Selection, SpacedTopic, StoreError, TopicStats,
+    Changed, Extent, Finished, Intervention, KeyFilter, KeySummary, Listed, MemoryMessage, MemoryStore, MessageDetail,
+    MessageFilter, MessageSummary, OutboxAdmin, OutboxRecords, Period, Search, Selection, Sifted, SpacedTopic,
+    StoreError, Tallies, Tally, TopicStats,
 };
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -52,6 +53,46 @@ impl Faulty {
     fn statement(&self) -> Result<(), StoreError> {
         let counted = self.good.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |good| good.checked_sub(1));
         counted.map(drop).map_err(|_| (self.error)("the disk is full".into()))
+    }
+}
+
+#[async_trait]
+impl OutboxRecords for Faulty {
+    async fn sift(&self, search: &Search, window: u32, limit: u32) -> Result<Sifted, StoreError> {
+        self.statement()?;
+        self.memory.sift(search, window, limit).await
+    }
+
+    async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError> {
+        self.memory.listed(ids, extent).await
+    }
+
+    async fn whole(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
+        self.memory.whole(id).await
+    }
+
+    async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, StoreError> {
+        self.memory.checkpoint(id).await
+    }
+
+    async fn take_back(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        self.memory.take_back(ids).await
+    }
+
+    async fn keep(&self, intervention: &Intervention) -> Result<(), StoreError> {
+        self.memory.keep(intervention).await
+    }
+
+    async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, StoreError> {
+        self.memory.interventions(limit).await
+    }
+
+    async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
+        self.memory.add_tallies(tallies).await
+    }
+
+    async fn tallies(&self, period: Period) -> Result<Tallies, StoreError> {
+        self.memory.tallies(period).await
     }
 }
 
@@ -197,6 +238,7 @@ async fn a_failure_half_way_tells_how_many_messages_were_changed() {
     assert_eq!(said["changed"], 1000, "{said}");
     assert!(said["error"].as_str().is_some_and(|error| error.starts_with("1000 messages were changed")), "{said}");
     assert_eq!(store.memory.stats().await.expect("in memory")[0].dead, 1000);
+    assert_eq!(store.interventions(1).await.expect("in memory")[0].changed, Some(1000));
 }
 
 #[tokio::test]

@@ -59,7 +59,7 @@ async fn topics_that_wait_for_a_person_come_first() {
 
     let page = get(&admin, "/").await.text;
     let shown = scraper::Html::parse_document(&page);
-    let heads = scraper::Selector::parse("#live-topics h3").expect("a selector");
+    let heads = scraper::Selector::parse("#live-topics .title").expect("a selector");
     let order: Vec<String> = shown.select(&heads).map(|head| head.text().collect()).collect();
 
     assert_eq!(order, ["parked", "unrouted", "paused", "blocked", "with dead letters", "late", "calm"]);
@@ -68,6 +68,10 @@ async fn topics_that_wait_for_a_person_come_first() {
     {
         assert_eq!(page.matches(why).count(), 1, "{why}");
     }
+    let sorted = get(&admin, &get(&admin, "/").await.link(".topics thead th:nth-child(6) a")).await;
+    assert_eq!(sorted.texts("#live-topics .title")[..3], ["late", "parked", "unrouted"]);
+    assert_eq!(sorted.texts("[aria-sort]"), ["Longest wait"]);
+    assert_eq!(sorted.texts("h1"), ["6 things need a look"]);
     let stats: Value = serde_json::from_str(&get(&admin, "/api/stats").await.text).expect("JSON");
     let parked: Vec<&Value> =
         stats.as_array().expect("a list").iter().filter(|stats| stats["parked"] == true).collect();
@@ -98,8 +102,10 @@ async fn a_plugin_is_shown_with_all_that_it_reaches() {
         last_error: None,
     };
 
-    let page = get(&admin(Arc::new(MemoryStore::default()), vec![], vec![plugin]), "/").await.text;
+    let page = get(&admin(Arc::new(MemoryStore::default()), vec![], vec![plugin]), "/").await;
 
+    assert_eq!(page.texts("h1"), ["All is well"]);
+    let page = page.text;
     let reaches = "https://hooks.example.com, 10.0.0.0/8, tcp://redis.internal:6379, secret SHOP_KEY";
     assert!(page.contains(reaches), "{page}");
 }

@@ -33,12 +33,44 @@ pub struct Answer {
     pub text: String,
 }
 
+impl Answer {
+    pub fn json(&self) -> serde_json::Value {
+        serde_json::from_str(&self.text).unwrap_or_else(|error| panic!("{error}: {}", self.text))
+    }
+
+    /// The texts of the elements that `css` selects.
+    pub fn texts(&self, css: &str) -> Vec<String> {
+        self.each(css, |element| element.text().collect())
+    }
+
+    /// The target of the first link that `css` selects, without its fragment.
+    pub fn link(&self, css: &str) -> String {
+        let links = self.each(css, |element| element.attr("href").expect("a link").into());
+        links
+            .first()
+            .and_then(|link| link.split('#').next())
+            .unwrap_or_else(|| panic!("no {css}: {}", self.text))
+            .into()
+    }
+
+    fn each(&self, css: &str, read: impl Fn(scraper::ElementRef) -> String) -> Vec<String> {
+        let selector = scraper::Selector::parse(css).expect("a selector");
+        scraper::Html::parse_document(&self.text).select(&selector).map(read).collect()
+    }
+}
+
 pub fn admin(store: Arc<dyn OutboxAdmin>, topics: Vec<TopicStats>, plugins: Vec<PluginInfo>) -> Admin {
     let now = Some(tokio::time::Instant::now());
     Admin {
         address: "127.0.0.1:8787".parse().expect("an address"),
         token: Arc::default(),
-        relay: RelayInfo { version: "0", database: "memory".into(), table: "outbox".into() },
+        relay: RelayInfo {
+            version: "0",
+            database: "memory".into(),
+            table: "outbox".into(),
+            environment: Some("staging".into()),
+        },
+        candidates: Arc::default(),
         metrics: PrometheusBuilder::new().build_recorder().handle(),
         snapshot: Arc::new(ArcSwap::from_pointee(Snapshot {
             answered_at: now,

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd::admin::Admin;
-use outboxd::metrics::Failure;
 use outboxd::plugin::PluginInfo;
-use outboxd_core::MessageId;
+use outboxd_core::{Checkpoint, MessageId};
 use outboxd_store::{
-    Changed, Finished, HistoryEntry, KeyFilter, KeySummary, MessageDetail, MessageFilter, MessageSummary, OutboxAdmin,
-    Selection, SpacedTopic, StoreError, TopicStats,
+    Changed, Extent, Finished, HistoryEntry, Intervention, KeyFilter, KeySummary, Listed, MessageDetail, MessageFilter,
+    MessageSummary, OutboxAdmin, OutboxRecords, Period, Search, Selection, Sifted, SpacedTopic, StoreError, Tallies,
+    Tally, TopicStats,
 };
 use scraper::Html;
 use uuid::Uuid;
@@ -81,16 +81,50 @@ impl Hostile {
             faults: 0,
             last_error: Some(self.at("error")),
         };
-        let admin = admin(Arc::new(self.clone()), vec![TopicStats { topic: self.at("topic"), ..stats }], vec![plugin]);
-        let failure = Failure {
-            at_ms: 0,
-            id: Uuid::nil().to_string(),
-            topic: self.at("topic"),
-            reason: self.at("reason"),
-            error: self.at("error"),
-        };
-        admin.recent.failed(&self.at("topic").into(), failure);
-        admin
+        admin(Arc::new(self.clone()), vec![TopicStats { topic: self.at("topic"), ..stats }], vec![plugin])
+    }
+}
+
+#[async_trait]
+impl OutboxRecords for Hostile {
+    async fn sift(&self, _: &Search, _: u32, _: u32) -> Result<Sifted, StoreError> {
+        Ok(Sifted { ids: vec![MessageId(Uuid::nil())], stopped_at: None })
+    }
+
+    async fn listed(&self, _: &[MessageId], _: Extent) -> Result<Vec<Listed>, StoreError> {
+        Ok(vec![Listed { summary: self.summary(), last: None, payload_start: self.at("payload") }])
+    }
+
+    async fn whole(&self, _: MessageId) -> Result<Option<MessageDetail>, StoreError> {
+        Ok(None)
+    }
+
+    async fn checkpoint(&self, _: MessageId) -> Result<Option<Checkpoint>, StoreError> {
+        Ok(None)
+    }
+
+    async fn take_back(&self, _: &[MessageId]) -> Result<u64, StoreError> {
+        Ok(0)
+    }
+
+    async fn keep(&self, _: &Intervention) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    async fn interventions(&self, _: u32) -> Result<Vec<Intervention>, StoreError> {
+        Ok(vec![Intervention { who: self.at("key"), what: self.at("topic"), ..Intervention::default() }])
+    }
+
+    async fn add_tallies(&self, _: &[Tally]) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    async fn tallies(&self, _: Period) -> Result<Tallies, StoreError> {
+        let cause = self.listed(&[], Extent::CAUSES).await?[0].cause();
+        Ok(Tallies {
+            slot_now: 100,
+            rows: vec![(100, Tally { topic: self.at("topic"), cause, failed: 1, ..Tally::default() })],
+        })
     }
 }
 
@@ -110,6 +144,9 @@ impl OutboxAdmin for Hostile {
             error: Some(self.at("error")),
             http_status: Some(500),
             response: Some(self.at("error")),
+            request: Some(self.at("error")),
+            unanswered: false,
+            trace_id: Some(self.at("header value")),
             digest: Some(self.at("plugin name")),
         };
         Ok(Some(MessageDetail {
@@ -218,7 +255,7 @@ async fn hostile_text_adds_no_element_and_no_attribute_wherever_it_stands() {
     let corpus: Vec<&str> = CORPUS.lines().collect();
     assert_eq!(corpus.len(), 60);
     let message = format!("/messages/{}", Uuid::nil());
-    let pages = ["/", "/messages?state=dead", "/keys", &message];
+    let pages = ["/", "/messages?state=dead", "/keys", "/failures", "/changes", &message];
     let plain = Hostile { field: "none", text: String::new() }.admin();
     for path in pages {
         let expected = get(&plain, path).await;
@@ -227,6 +264,9 @@ async fn hostile_text_adds_no_element_and_no_attribute_wherever_it_stands() {
         assert!(expected.len() > 10, "{path} shows something");
 
         for field in FIELDS {
+            if !get(&Hostile { field, text: "canary".into() }.admin(), path).await.text.contains("canary") {
+                continue;
+            }
             for text in &corpus {
                 let answer = get(&Hostile { field, text: (*text).to_owned() }.admin(), path).await;
 
@@ -262,11 +302,16 @@ async fn hostile_text_in_the_url_is_inert_too() {
         let filtered = get(&plain, &format!("/messages?topic={escaped}")).await;
         assert_eq!(shape(&filtered.text), expected, "{text}");
         assert!(urls_are_own(&filtered.text), "{text}");
+        for path in ["/messages?text", "/messages?cause", "/confirm/redrive?key", "/try?topic"] {
+            let (hostile, harmless) =
+                (get(&plain, &format!("{path}={escaped}")).await, get(&plain, &format!("{path}=a")).await);
+            assert_eq!(shape(&hostile.text), shape(&harmless.text), "{path}={text}");
+        }
         for path in [format!("/messages?state={escaped}"), format!("/messages/{escaped}"), format!("/?done={escaped}")]
         {
             let refused = get(&plain, &path).await;
             assert!(refused.status.is_client_error(), "{path}");
-            assert!(!refused.text.contains("<script>") && !refused.text.contains("<img"), "{path}: {}", refused.text);
+            assert_eq!(shape(&refused.text), shape(&get(&plain, "/messages/a").await.text), "{path}");
         }
     }
 }

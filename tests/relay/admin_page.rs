@@ -1,5 +1,7 @@
 //! The admin page in a real browser: every action, hostile text, and requests of other sites.
 
+mod walk;
+
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use outboxd_test_support::browser::Browser;
@@ -38,16 +40,6 @@ fn open_until(browser: &mut Browser, url: &str, text: &str) {
     assert!(said, "{url} never said {text:?}:\n{}", browser.text());
 }
 
-/// Writes a screenshot to `docs/images/NAME.png`, for `docs/admin.md`, if `OUTBOXD_SCREENSHOTS=1` is set.
-fn picture(browser: &mut Browser, name: &str) {
-    if std::env::var_os("OUTBOXD_SCREENSHOTS").is_some() {
-        browser.resize(1000, 760);
-        let folder = outboxd_test_support::repository().join("docs/images");
-        std::fs::create_dir_all(&folder).expect("the folder");
-        std::fs::write(folder.join(name).with_extension("png"), browser.screenshot()).expect("the picture");
-    }
-}
-
 fn each_action_works(stage: &Stage, scripts: bool) {
     let Some((_turn, mut browser)) = browser() else { return };
     browser.call("Emulation.setScriptExecutionDisabled", json!({ "value": !scripts }));
@@ -61,22 +53,16 @@ fn each_action_works(stage: &Stage, scripts: bool) {
         stage.wait_until(id, "dead");
     }
 
-    open_until(&mut browser, &site, "Redrive all dead letters (2)");
+    open_until(&mut browser, &site, "verbs has 2 dead letters.");
     assert!(browser.text().contains("Unrouted: no plugin of this relay handles this topic."), "{}", browser.text());
-    // The sums and the latest failures are those of this relay.
-    assert!(browser.text().contains("0 delivered and 2 failed on this relay in the last 10 minutes."));
-    let failures = browser.evaluate("document.querySelector('#live-failures').innerText");
-    let failures = failures.as_str().unwrap_or_default();
-    assert!(["verbs", "cancelled", "gone too"].iter().all(|word| failures.contains(word)), "{failures}");
-    let bars = browser.evaluate("document.querySelectorAll('.spark .bad').length");
-    assert!(bars.as_u64().is_some_and(|bars| bars > 0), "{bars}");
-    picture(&mut browser, "overview");
+    open_until(&mut browser, &site, "2 failed attempts");
+    assert!(browser.text().contains("cancelled: gone too"), "{}", browser.text());
+    assert!(browser.text().contains("Attempts of all relays."), "{}", browser.text());
     browser.press("[formaction='/do/topics/pause']");
     assert!(browser.text().contains("The topic is paused on every relay."), "{}", browser.text());
 
     browser.open(&format!("{site}/messages/{}", dead[0]));
     assert!(browser.text().contains("Attempt 1"), "{}", browser.text());
-    picture(&mut browser, "message");
     browser.press("[formaction='/do/messages/redrive']");
     assert!(browser.text().contains("Redriven: 1."), "{}", browser.text());
 
@@ -87,17 +73,16 @@ fn each_action_works(stage: &Stage, scripts: bool) {
     browser.evaluate(&format!("document.querySelector(\"[value='{}']\").click()", waiting[0]));
     browser.press("form [formaction='/do/messages/discard']");
     assert!(browser.text().contains("Discarded: 1."), "{}", browser.text());
-    browser.evaluate("document.querySelector('summary').click()");
-    browser.press("details [formaction='/do/messages/discard']");
+    browser.press("[href^='/confirm/discard']");
+    browser.press(".question button");
     assert!(browser.text().contains("Discarded: 2."), "{}", browser.text());
     for id in &waiting {
         assert_eq!(stage.show(id)["reason"], "discarded");
     }
 
     browser.open(&format!("{site}/messages?state=dead&reason=discarded"));
-    picture(&mut browser, "dead-letters");
-    browser.evaluate("document.querySelector('summary').click()");
-    browser.press("details [formaction='/do/messages/redrive']");
+    browser.press("[href^='/confirm/redrive']");
+    browser.press(".question button");
     assert!(browser.text().contains("Redriven: 3."), "{}", browser.text());
 
     stage.outboxd(&["pause", "unrouted"]);
@@ -200,7 +185,7 @@ fn the_page_works_on_a_small_screen_and_by_keyboard_alone() {
     }
 
     let background = "getComputedStyle(document.body).backgroundColor";
-    assert_eq!(browser.evaluate(background), "rgb(255, 255, 255)");
+    assert_eq!(browser.evaluate(background), "rgb(245, 246, 249)");
     let dark = json!({ "features": [{ "name": "prefers-color-scheme", "value": "dark" }] });
     browser.call("Emulation.setEmulatedMedia", dark);
     assert_eq!(browser.evaluate(background), "rgb(18, 22, 28)", "dark where the system is");

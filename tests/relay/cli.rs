@@ -216,7 +216,7 @@ fn long_work_shows_its_progress_on_a_terminal_and_nowhere_else() {
     let discard: Vec<&str> = ["messages", "discard"].into_iter().chain(ids.iter().map(String::as_str)).collect();
     stage.outboxd(&discard).ok();
 
-    let redriving = on_a_terminal(&stage, &["redrive", "--reason", "discarded", "--rate", "1000000/s"]);
+    let redriving = on_a_terminal(&stage, &["redrive", "--reason", "discarded", "--rate", "1000000/s", "--yes"]);
     stage.outboxd(&discard).ok();
     let deleting = on_a_terminal(&stage, &["purge", "--state", "dead", "--older-than", "0s"]);
     let piped = stage.outboxd(&["purge", "--state", "dead", "--older-than", "0s"]);

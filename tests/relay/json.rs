@@ -33,7 +33,7 @@ fn fields(document: &str) -> String {
 fn commands_with_json(manual: &str) -> BTreeSet<String> {
     let synopses = manual.lines().filter(|line| line.contains(r"[\fB\-\-json\fR]"));
     let names = synopses.filter_map(|line| line.strip_prefix(r"\fBoutboxd ")?.split(r"\fR").next());
-    names.map(|name| name.replace(r"\-", "-")).collect()
+    names.map(|name| name.replace(r"\-", "-").replace("plugins ", "plugin ")).collect()
 }
 
 #[test]
@@ -98,5 +98,18 @@ fn the_fields_of_every_json_output_stay_as_they_are() {
         json("plugin invoke", &[component, "--topic", "verbs", "--payload", payload]),
         "after_ms cpu_us error memory_bytes outcome published requests response_excerpt saved sends"
     );
+    assert_eq!(json("ls", &[]), json("messages list", &[]));
+    assert_eq!(json("plugins", &["--admin", &admin]), json("plugin list", &["--admin", &admin]));
+    assert_eq!(
+        json("plugin try", &[component]),
+        "[].error [].error_before [].id [].published [].requests [].result [].sends [].topic"
+    );
+    assert_eq!(
+        json("failures", &[]),
+        "groups groups[].attempts groups[].cause groups[].curve groups[].dead groups[].error groups[].example groups[].since_ms \
+         groups[].topics groups[].waiting more"
+    );
+    stage.outboxd(&["pause", "verbs"]).ok();
+    assert_eq!(json("changes", &[]), "[].action [].at_ms [].changed [].id [].via [].what [].who");
     assert_eq!(pinned, commands_with_json(&stage.outboxd(&["man"]).ok()), "a command's fields are not pinned here");
 }

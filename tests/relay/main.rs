@@ -23,6 +23,7 @@ mod languages;
 mod layering;
 mod limits;
 mod night;
+mod on_call;
 mod operations;
 mod outcomes;
 mod page;

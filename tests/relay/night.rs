@@ -115,7 +115,7 @@ fn a_target_breaks_a_relay_is_killed_the_binary_is_upgraded_and_nothing_is_lost(
 
     // The page of each relay and the command line show the failures.
     for relay in &relays {
-        wait_until(&relay.address, "/", "Redrive all dead letters (30)");
+        wait_until(&relay.address, "/", "orders has 30 dead letters.");
         assert!(get(&relay.address, "/messages?state=dead").contains("the shop is closed"));
     }
     let seen = run(&stage, "outboxd stats", &[]);

@@ -89,6 +89,8 @@ fn each_attempt_is_a_span_below_the_producers_and_above_the_targets() {
     let told =
         |span| ["outboxd.attempt", "outboxd.outcome", "http.response.status_code"].map(|key| attribute(span, key));
     assert_eq!(spans.iter().map(told).collect::<Vec<_>>(), [["1", "retry", "503"], ["2", "success", "200"]]);
+    let history = &stage.show(&id)["history"];
+    assert_eq!((history[0]["trace_id"].as_str(), history[1].get("trace_id")), (Some(TRACE), None));
 }
 
 #[test]

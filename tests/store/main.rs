@@ -65,6 +65,8 @@ mod planted {
 }
 /// Producers that race for a dedup key.
 mod races;
+/// Searches, changes by people, and tallies.
+mod records;
 /// Rows that a database refuses to write.
 mod refused;
 /// Keys that rest.

@@ -204,6 +204,7 @@ async fn history_keeps_the_last_twenty_attempts_and_stays_small(store: TestStore
             http_status: Some(503),
             response_excerpt: Some(error.clone()),
             digest: Some("sha256:0123".into()),
+            clues: None,
         };
         let transition = Transition::Pending { after: Duration::ZERO, reason: Reason::Deadline, error: error.clone() };
         store.outbox.settle(&[Settlement { record, ..Settlement::of(&claim, transition) }]).await.unwrap();
@@ -231,6 +232,7 @@ async fn no_error_text_makes_a_settle_fail(store: TestStore) {
             http_status: None,
             response_excerpt: Some(error.into()),
             digest: Some(error.into()),
+            clues: None,
         };
 
         let settlement = Settlement { record, ..Settlement::of(&claim, transition) };

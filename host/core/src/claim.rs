@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use crate::{FollowUp, Message, MessageId, Order, Rest, Transition};
+use crate::{Clues, FollowUp, Message, MessageId, Order, Rest, Transition};
 
 /// The right to settle a message: 128 random bits, new at every claim and derived from nothing. The messages of one
 /// claim may share them.
@@ -137,11 +137,20 @@ pub struct AttemptRecord {
     pub response_excerpt: Option<String>,
     /// The digest of the plugin version that ran.
     pub digest: Option<Arc<str>>,
+    /// Further details, if the attempt has failed.
+    pub clues: Option<Box<Clues>>,
 }
 
 impl AttemptRecord {
     /// Records an attempt of which nothing but its number is known.
     pub fn of(attempt: Attempt) -> AttemptRecord {
-        AttemptRecord { attempt, took: Duration::ZERO, http_status: None, response_excerpt: None, digest: None }
+        AttemptRecord {
+            attempt,
+            took: Duration::ZERO,
+            http_status: None,
+            response_excerpt: None,
+            digest: None,
+            clues: None,
+        }
     }
 }

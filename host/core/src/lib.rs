@@ -7,6 +7,7 @@
 //! Every case can therefore be tested, and a simulation can replay one.
 
 mod backoff;
+mod cause;
 mod checkpoint;
 mod claim;
 mod database_url;
@@ -30,6 +31,7 @@ mod transition;
 mod turns;
 
 pub use backoff::{Backoff, Jitter};
+pub use cause::{CAUSE_ERROR_CHARS, Clues, cause, request_line};
 pub use checkpoint::{CHECKPOINT_BYTES_MAX, Checkpoint};
 pub use claim::{Attempt, AttemptRecord, Claim, Held, Lane, LeaseId, LeaseStatus, Settlement};
 pub use database_url::{DatabaseKind, check_mysql_url, postgres_url};

@@ -5,19 +5,24 @@ use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use axum::{Json, Router};
-use outboxd_store::{KeySummary, MessageDetail, MessageSummary};
+use axum::{Extension, Json, Router};
+use outboxd_store::{Intervention, KeySummary, Listed, MessageDetail, MessageSummary};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::actions::{self, Action, KeyAction, TopicAction};
+use super::actions::{self, KeyAction, TopicAction};
 use super::error::Problem;
-use super::query::{ActRequest, KeysQuery, ListQuery, parse_id};
+use super::query::{ActRequest, Fields, KeysQuery, ListQuery, parse_id};
 use super::topics::{self, Topic};
 use super::{Admin, RelayInfo};
 use crate::brokers::BrokerInfo;
 use crate::bulk::Done;
 use crate::metrics::Failure;
+use crate::operator::act::Action;
+use crate::operator::activity::Activity;
+use crate::operator::causes::{self, Causes};
+use crate::operator::find;
+use crate::operator::person::Person;
 use crate::plugin::PluginInfo;
 
 /// Messages in one answer if the request names no limit.
@@ -36,6 +41,10 @@ pub fn router() -> Router<Admin> {
         .route("/messages/{id}", get(show))
         .route("/messages/actions/{action}", post(act))
         .route("/topics/actions/{action}", post(act_on_topic))
+        .route("/search", get(search))
+        .route("/causes", get(by_cause))
+        .route("/activity", get(activity))
+        .route("/changes", get(changes))
         .route("/keys", get(keys))
         .route("/keys/actions/{action}", post(act_on_key))
         .fallback(|| async { Problem::NotFound("the API has no such path".into()) });
@@ -89,6 +98,41 @@ async fn list(
     Ok(Json(admin.store.list(&filter, after, limit.unwrap_or(LIMIT).min(LIMIT_MAX)).await?))
 }
 
+async fn search(
+    State(admin): State<Admin>,
+    fields: Result<Query<Fields>, QueryRejection>,
+    limit: Result<Query<Limit>, QueryRejection>,
+) -> Answer<Value> {
+    let (Query(fields), limit) = (fields?, limit?.limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX));
+    fields.only(&["after", "limit"])?;
+    let found = find::page(&*admin.store, &fields.query()?, fields.after()?, limit as usize).await?;
+    let summaries = |listed: Vec<Listed>| listed.into_iter().map(|message| message.summary).collect::<Vec<_>>();
+    Ok(Json(json!({
+        "messages": summaries(found.messages),
+        "count": found.count.count,
+        "more": found.count.more,
+        "next": found.next.map(|id| id.to_string()),
+        "searched": found.searched,
+        "older_undelivered": summaries(found.older_undelivered),
+    })))
+}
+
+async fn activity(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> Answer<Activity> {
+    let Query(fields) = fields?;
+    Ok(Json(topics::activity(&admin, fields.period()?, &fields.all("topic")).await))
+}
+
+async fn by_cause(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> Answer<Causes> {
+    let Query(fields) = fields?;
+    let named = fields.query()?.search.topics;
+    let activity = topics::activity(&admin, fields.period()?, &named).await;
+    Ok(Json(causes::causes(&*admin.store, &activity, &named).await?))
+}
+
+async fn changes(State(admin): State<Admin>, limit: Result<Query<Limit>, QueryRejection>) -> Answer<Vec<Intervention>> {
+    Ok(Json(admin.store.interventions(limit?.limit.unwrap_or(LIMIT).min(LIMIT_MAX)).await?))
+}
+
 async fn keys(
     State(admin): State<Admin>,
     query: Result<Query<KeysQuery>, QueryRejection>,
@@ -106,11 +150,16 @@ async fn show(State(admin): State<Admin>, id: Result<Path<String>, PathRejection
 
 async fn act(
     State(admin): State<Admin>,
+    Extension(person): Extension<Person>,
     action: Result<Path<Action>, PathRejection>,
     request: Result<Json<ActRequest>, JsonRejection>,
-) -> Answer<Done> {
+) -> Result<Response, Problem> {
     let (Path(action), Json(asked)) = (action?, request?);
-    actions::act(&admin, action, asked.selection()?).await.map(Json)
+    let plan = asked.plan(action)?;
+    Ok(match asked.dry_run {
+        true => Json(plan.count(&*admin.store).await?).into_response(),
+        false => Json(actions::act(&admin, &person, &plan).await?).into_response(),
+    })
 }
 
 #[derive(Deserialize)]
@@ -121,11 +170,12 @@ struct TopicRequest {
 
 async fn act_on_topic(
     State(admin): State<Admin>,
+    Extension(person): Extension<Person>,
     action: Result<Path<TopicAction>, PathRejection>,
     request: Result<Json<TopicRequest>, JsonRejection>,
 ) -> Answer<Done> {
     let (Path(action), Json(asked)) = (action?, request?);
-    actions::act_on_topic(&admin, action, &asked.topic).await.map(Json)
+    actions::act_on_topic(&admin, &person, action, &asked.topic).await.map(Json)
 }
 
 #[derive(Deserialize)]
@@ -137,9 +187,10 @@ struct KeyRequest {
 
 async fn act_on_key(
     State(admin): State<Admin>,
+    Extension(person): Extension<Person>,
     action: Result<Path<KeyAction>, PathRejection>,
     request: Result<Json<KeyRequest>, JsonRejection>,
 ) -> Answer<Done> {
     let (Path(action), Json(asked)) = (action?, request?);
-    actions::act_on_key(&admin, action, &asked.topic, &asked.key).await.map(Json)
+    actions::act_on_key(&admin, &person, action, &asked.topic, &asked.key).await.map(Json)
 }

@@ -79,14 +79,31 @@ fn is_own(host: &str, address: SocketAddr) -> bool {
 fn is_token(authorization: &str, token: &SecretString) -> bool {
     let given = match authorization.split_once(' ') {
         Some((scheme, given)) if scheme.eq_ignore_ascii_case("bearer") => given.trim().to_owned(),
-        Some((scheme, given)) if scheme.eq_ignore_ascii_case("basic") => {
-            let decoded = BASE64_STANDARD.decode(given.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-            let Some((_, password)) = decoded.as_deref().and_then(|pair| pair.split_once(':')) else { return false };
-            password.to_owned()
-        }
-        _ => return false,
+        _ => match basic(authorization) {
+            Some((_, password)) => password,
+            None => return false,
+        },
     };
     Sha256::digest(given.as_bytes()) == Sha256::digest(token.expose_secret().as_bytes())
+}
+
+/// The user name and the password of Basic credentials.
+fn basic(authorization: &str) -> Option<(String, String)> {
+    let (_, given) = authorization.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
+    let pair = String::from_utf8(BASE64_STANDARD.decode(given.trim()).ok()?).ok()?;
+    pair.split_once(':').map(|(user, password)| (user.into(), password.into()))
+}
+
+/// Names the sender of a request that has passed. The user name is the sender's own word, since all share one token.
+pub fn who(headers: &HeaderMap, peer: IpAddr, has_token: bool) -> String {
+    match headers.get(AUTHORIZATION).and_then(|value| basic(value.to_str().ok()?)) {
+        // A person may paste the token into both fields, and it must not be kept.
+        Some((user, password)) if !user.is_empty() && (password.is_empty() || !user.contains(&password)) => {
+            format!("{} from {peer}", outboxd_core::one_line(&user, 100))
+        }
+        _ if has_token => format!("the admin token from {peer}"),
+        _ => format!("somebody from {peer}"),
+    }
 }
 
 impl IntoResponse for Refusal {

@@ -35,7 +35,8 @@ use tokio::time::timeout;
 use crate::brokers::Brokers;
 use crate::handler::Handlers;
 use crate::metrics::{Recent, Snapshot};
-use crate::plugin::PluginInfo;
+use crate::operator::person::{Person, Via};
+use crate::plugin::{Candidates, PluginInfo};
 
 use guard::Refusal;
 use guesses::Guesses;
@@ -68,6 +69,8 @@ pub struct RelayInfo {
     /// URL without its password.
     pub database: String,
     pub table: String,
+    /// A name such as `production`.
+    pub environment: Option<String>,
 }
 
 /// Sources of everything that the admin address shows.
@@ -80,6 +83,7 @@ pub struct Admin {
     pub metrics: PrometheusHandle,
     pub snapshot: Arc<ArcSwap<Snapshot>>,
     pub recent: Arc<Recent>,
+    pub candidates: Arc<Candidates>,
     pub store: Arc<dyn OutboxAdmin>,
     pub handlers: Arc<dyn Handlers>,
     /// Lists the plugins as they are now.
@@ -99,7 +103,10 @@ pub fn starting(metrics: PrometheusHandle) -> Router {
 /// All routes of a relay that delivers.
 pub fn router(admin: Admin) -> Router {
     let guard = Guard { address: admin.address, token: admin.token.clone(), guesses: Arc::default() };
-    let guarded = Router::new().merge(pages::router()).merge(api::router()).layer(from_fn_with_state(guard, guarded));
+    let guarded = Router::new()
+        .merge(pages::router(admin.relay.clone()))
+        .merge(api::router())
+        .layer(from_fn_with_state(guard, guarded));
     Router::new()
         .route("/healthz", get(healthy))
         .route("/readyz", get(ready))
@@ -130,7 +137,9 @@ impl Guard {
             self.guesses.wrong(peer);
         }
         checked?;
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
+        let via = if head.uri.path().starts_with("/api/") { Via::Api } else { Via::Page };
+        head.extensions.insert(Person { who: guard::who(&head.headers, peer, token.is_some()), via });
         match timeout(BODY_WITHIN, to_bytes(body, BODY_BYTES_MAX)).await {
             Ok(Ok(body)) => Ok(Request::from_parts(head, Body::from(body))),
             Ok(Err(_)) => Err(Refusal::TooLarge),

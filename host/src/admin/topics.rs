@@ -1,12 +1,18 @@
 //! Topics as this relay sees them: the numbers from the database, and reasons why messages wait.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
-use outboxd_store::TopicStats;
+use outboxd_store::{Period, TopicStats};
 use serde::Serialize;
+use tokio::time::timeout;
 
 use super::Admin;
 use crate::handler::{Handlers, Route};
+use crate::operator::activity::Activity;
+
+/// The longest wait for the sums of the fleet: the overview must come while the database hangs.
+const TALLIES_WITHIN: Duration = Duration::from_secs(2);
 
 /// A topic in the API. The names are those of the JSON.
 #[derive(Clone, Debug, Serialize)]
@@ -40,8 +46,23 @@ pub fn by_name(admin: &Admin) -> Vec<Topic> {
 
 /// Lists the topics that need a person most first: stuck ones, then those with dead letters, then those with the
 /// longest wait.
-pub fn by_need(admin: &Admin) -> Vec<Topic> {
+pub fn by_need(admin: &Admin, activity: &Activity) -> Vec<Topic> {
     let mut topics = by_name(admin);
+    // A topic whose messages are deleted when they are delivered may have none in the outbox.
+    for name in activity.topics.keys().filter(|name| !name.is_empty()) {
+        if !topics.iter().any(|topic| topic.stats.topic == *name) {
+            topics.push(Topic::new(TopicStats { topic: name.clone(), ..TopicStats::default() }, &*admin.handlers));
+        }
+    }
     topics.sort_by_key(|topic| Reverse((topic.is_stuck(), topic.stats.dead_letters() > 0, topic.stats.oldest_due_ms)));
     topics
+}
+
+/// The attempts of all relays, or of this one if the database cannot tell them.
+pub async fn activity(admin: &Admin, period: Period, topics: &[String]) -> Activity {
+    let (tallying, answers) = (&admin.recent.tallying, admin.snapshot.load().answers());
+    if answers && let Ok(Some(tallies)) = timeout(TALLIES_WITHIN, tallying.of_fleet(&*admin.store, period)).await {
+        return Activity::new(&tallies, period, topics, true);
+    }
+    Activity::new(&tallying.of_this_relay(period), period, topics, false)
 }

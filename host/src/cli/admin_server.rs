@@ -16,9 +16,11 @@ use tracing::info;
 use super::chores::Chores;
 use super::database_name::whole_name;
 use super::delivery::Delivery;
+use super::settings::plugin_options;
 use crate::admin::{self, Admin, RelayInfo};
 use crate::config::{Config, Source};
 use crate::metrics::Snapshot;
+use crate::plugin::Candidates;
 
 pub struct AdminServer {
     pub address: SocketAddr,
@@ -63,10 +65,12 @@ impl AdminServer {
                 version: env!("CARGO_PKG_VERSION"),
                 database: whole_name(&config.database),
                 table: config.table.clone(),
+                environment: config.environment.clone(),
             },
             metrics: self.metrics.clone(),
             snapshot,
             recent: delivery.recent.clone(),
+            candidates: Arc::new(Candidates::new(plugin_options(config, vec![]))),
             store: store.admin.clone(),
             handlers: delivery.handlers.clone(),
             plugins: Arc::new(move || plugins.list()),

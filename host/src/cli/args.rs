@@ -47,15 +47,26 @@ pub enum Command {
     Migrate(MigrateArgs),
     /// Publish messages by hand, for tests and repairs. Applications publish in their own transactions
     Publish(PublishArgs),
-    /// List messages, show one, retry or discard some
-    #[command(subcommand)]
-    Messages(MessagesCommand),
+    /// Find messages, show or record one, retry or discard some
+    #[command(subcommand, aliases = ["message", "msg"])]
+    Messages(super::messages::MessagesCommand),
+    /// Find messages: short for "messages list"
+    #[command(alias = "list")]
+    Ls(super::messages::ListArgs),
+    /// Group the failures of all relays by cause
+    #[command(alias = "errors")]
+    Failures(super::failures::FailuresArgs),
+    /// List the changes that people made: who, when, what
+    #[command(alias = "audit")]
+    Changes(super::changes::ChangesArgs),
     /// List keys whose messages wait for each other (in topics that are ordered or limited by key), or let one go on
     Keys(KeysArgs),
     /// Count each topic's messages by state
+    #[command(visible_alias = "status", alias = "topics")]
     Stats(StatsArgs),
     /// Retry dead letters: messages that were given up
-    Redrive(RedriveArgs),
+    #[command(visible_alias = "retry")]
+    Redrive(super::act::RedriveArgs),
     /// Delete old messages that were delivered or are dead
     Purge(PurgeArgs),
     /// Stop delivering a topic, on every relay of this outbox; its messages wait
@@ -65,6 +76,14 @@ pub enum Command {
     /// Create, build, test and list plugins
     #[command(subcommand)]
     Plugin(PluginCommand),
+    /// List the plugins of a running relay: short for "plugin list"
+    #[command(args_conflicts_with_subcommands = true)]
+    Plugins {
+        #[command(subcommand)]
+        command: Option<PluginCommand>,
+        #[command(flatten)]
+        list: super::plugin::ListArgs,
+    },
     /// Receive HTTP requests and print them: a target to try plugins against
     Receive(super::receive::ReceiveArgs),
     /// Print a completion script for your shell, for example: outboxd completions bash > /etc/bash_completion.d/outboxd
@@ -83,7 +102,8 @@ pub enum Command {
 #[derive(Debug, Args)]
 #[command(
     after_help = "The variable OUTBOXD_LOG sets what is logged: a level, for example debug, or one for each source, for example \
-                  outboxd=debug,guest=warn, where guest is what plugins log [default: info]"
+                  outboxd=debug,guest=warn, where guest is what plugins log [default: info]. \
+                  OUTBOXD_LOG_FORMAT=json writes each line as JSON [default: text]"
 )]
 pub struct RunArgs {
     /// Folder of plugins [default: plugins]
@@ -133,51 +153,6 @@ pub struct PublishArgs {
     pub json: bool,
 }
 
-#[derive(Debug, Subcommand)]
-pub enum MessagesCommand {
-    /// List messages, newest first
-    List {
-        /// Show only messages in this state: pending, processing, held, delivered or dead
-        #[arg(long)]
-        state: Option<String>,
-        /// Show only messages of this topic
-        #[arg(long)]
-        topic: Option<String>,
-        /// Show only messages that failed for this reason, for example retry or cancelled
-        #[arg(long)]
-        reason: Option<String>,
-        /// Show at most this many messages
-        #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
-        limit: u32,
-        /// Show the messages that follow this one: name the last id of the previous page
-        #[arg(long, value_name = "ID")]
-        after: Option<uuid::Uuid>,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
-    /// Show one message with its payload and every attempt
-    Show {
-        /// Id of the message
-        id: uuid::Uuid,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
-    /// Give messages up: they become dead, with the reason "discarded"
-    Discard {
-        /// Ids of the messages
-        #[arg(required = true, value_name = "ID")]
-        ids: Vec<uuid::Uuid>,
-    },
-    /// Retry pending messages now instead of at their next due time
-    RetryNow {
-        /// Ids of the messages
-        #[arg(required = true, value_name = "ID")]
-        ids: Vec<uuid::Uuid>,
-    },
-}
-
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct KeysArgs {
@@ -203,15 +178,17 @@ pub enum KeysCommand {
     Skip {
         /// Full name of the topic, as "outboxd stats" shows it
         topic: String,
-        /// The key, as "outboxd keys" shows it
-        key: String,
+        /// The keys, as "outboxd keys" shows them
+        #[arg(required = true, value_name = "KEY")]
+        keys: Vec<String>,
     },
     /// Deliver a key's messages now: ends a pause, or the wait for the next retry
     Resume {
         /// Full name of the topic, as "outboxd stats" shows it
         topic: String,
-        /// The key, as "outboxd keys" shows it
-        key: String,
+        /// The keys, as "outboxd keys" shows them
+        #[arg(required = true, value_name = "KEY")]
+        keys: Vec<String>,
     },
 }
 
@@ -243,25 +220,6 @@ pub struct DoctorArgs {
 }
 
 #[derive(Debug, Args)]
-pub struct RedriveArgs {
-    /// Ids of the dead letters to retry
-    #[arg(value_name = "ID", conflicts_with_all = ["topic", "reason", "all"])]
-    pub ids: Vec<uuid::Uuid>,
-    /// Retry the dead letters of this topic
-    #[arg(long)]
-    pub topic: Option<String>,
-    /// Retry the dead letters that died for this reason, for example retry or cancelled
-    #[arg(long)]
-    pub reason: Option<String>,
-    /// Retry every dead letter, except those that a person discarded
-    #[arg(long, conflicts_with_all = ["topic", "reason"])]
-    pub all: bool,
-    /// Speed, for example 20/s or 30/m: a target that has just recovered should not get everything at once
-    #[arg(long, value_name = "N/s", value_parser = rate, default_value = "100/s")]
-    pub rate: f64,
-}
-
-#[derive(Debug, Args)]
 pub struct PurgeArgs {
     /// Delete messages in this state: delivered or dead
     #[arg(long, default_value = "delivered")]
@@ -269,21 +227,20 @@ pub struct PurgeArgs {
     /// Delete only messages that were delivered or died longer ago than this, for example 12h
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "7d")]
     pub older_than: Duration,
+    /// Count the messages, and delete nothing
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct TopicArgs {
-    /// Full name of the topic, as "outboxd stats" shows it
-    pub topic: String,
+    /// Full names of the topics, as "outboxd stats" shows them
+    #[arg(required = true, value_name = "TOPIC")]
+    pub topics: Vec<String>,
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).map_err(|error| format!("{error}; write a time such as 5s, 10m or 7d"))
-}
-
-/// Parses a rate; the answer is in messages a second.
-fn rate(text: &str) -> Result<f64, String> {
-    crate::toml_reader::parse_rate(text).ok_or_else(|| "expected a number and a time, for example 20/s or 30/m".into())
 }
 
 #[cfg(test)]

@@ -25,6 +25,9 @@ pub fn configuration(config: &Config) -> String {
     if let Some(url) = &config.listen_database {
         lines.push(format!("listen_database = {}", quoted(without_password(url))));
     }
+    if let Some(name) = &config.environment {
+        lines.push(format!("environment = {}", quoted(name)));
+    }
     if let Some(collector) = &config.traces {
         lines.push(format!("traces = {}", quoted(collector)));
     }

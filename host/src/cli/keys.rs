@@ -6,42 +6,52 @@ use outboxd_store::{Changed, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary};
 use super::args::{KeysArgs, KeysCommand};
 use super::options::Global;
 use super::outbox::connect;
-use super::output;
 use super::settings::parsed;
+use super::{output, user};
+use crate::operator::person::Switch;
 
 pub async fn keys(global: &Global, args: KeysArgs) -> anyhow::Result<()> {
     match args.command {
-        Some(KeysCommand::Skip { topic, key }) => {
-            let changed = connect(global).await?.admin.skip_key(&topic, &key).await?;
-            return report(changed, &topic, &key, "goes on; the dead letter stays dead", "is not blocked");
+        Some(KeysCommand::Skip { topic, keys }) => {
+            return switch(
+                global,
+                &topic,
+                &keys,
+                Switch::Skip,
+                "goes on; the dead letter stays dead",
+                "is not blocked",
+            )
+            .await;
         }
-        Some(KeysCommand::Resume { topic, key }) => {
-            let changed = connect(global).await?.admin.resume_key(&topic, &key).await?;
-            return report(changed, &topic, &key, "goes on", "is neither paused nor waiting");
+        Some(KeysCommand::Resume { topic, keys }) => {
+            return switch(global, &topic, &keys, Switch::ResumeKey, "goes on", "is neither paused nor waiting").await;
         }
         None => {}
     }
     let state = args.state.as_deref().map(parsed::<KeyState>).transpose()?;
     let filter = KeyFilter { topic: args.topic, state };
-    let keys = connect(global).await?.admin.keys(&filter, args.limit).await?;
-    if args.json {
-        return output::json(&keys);
-    }
-    if keys.is_empty() {
-        output::line("no keys");
-        return Ok(());
-    }
+    let keys = connect(global).await?.admin.keys(&filter, args.limit.saturating_add(1)).await?;
     let head = ["topic", "key", "state", "since", "due in", "behind", "message", "reason", "error"];
-    output::line(output::table(&head, &keys.iter().map(row).collect::<Vec<_>>()));
-    Ok(())
+    output::list("keys", keys, args.limit, args.json, &head, row)
 }
 
-fn report(changed: Changed, topic: &str, key: &str, done: &str, not: &str) -> anyhow::Result<()> {
-    match changed {
-        Changed::Yes => output::line(format!("key {key:?} of topic {topic:?} {done}")),
-        Changed::No => bail!("key {key:?} of topic {topic:?} {not}"),
+/// Changes all keys that can be changed, and then fails if one could not.
+async fn switch<'a>(
+    global: &Global,
+    topic: &str,
+    keys: &'a [String],
+    how: fn(&'a str) -> Switch<'a>,
+    done: &str,
+    not: &str,
+) -> anyhow::Result<()> {
+    let (store, mut left) = (connect(global).await?.admin, Vec::new());
+    for key in keys {
+        match user::person().switches(&*store, topic, how(key)).await? {
+            Changed::Yes => output::line(format!("key {key:?} of topic {topic:?} {done}")),
+            Changed::No => left.push(format!("key {key:?} of topic {topic:?} {not}")),
+        }
     }
-    Ok(())
+    if left.is_empty() { Ok(()) } else { bail!(left.join("; ")) }
 }
 
 fn row(key: &KeySummary) -> Vec<String> {
@@ -53,7 +63,7 @@ fn row(key: &KeySummary) -> Vec<String> {
         output::relative(key.since_ms),
         key.due_in_ms.map(output::span).unwrap_or_default(),
         depth(key.depth),
-        text(&key.head),
+        output::id(&text(&key.head)),
         text(&key.reason),
         text(&key.error),
     ]

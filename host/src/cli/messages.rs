@@ -1,87 +1,147 @@
-//! `outboxd messages`: lists messages, shows one, retries or discards some.
+//! `outboxd messages`: finds messages, shows or records one, retries or discards some.
 
-use std::collections::BTreeSet;
+use std::time::Duration;
 
-use anyhow::bail;
-use outboxd_core::{MessageId, Reason, State};
-use outboxd_store::{MessageFilter, MessageSummary, Selection};
-use uuid::Uuid;
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+use outboxd_core::MessageId;
+use outboxd_store::{Extent, Listed, MessageSummary, OutboxAdmin};
 
-use super::args::MessagesCommand;
+use super::act::{Choice, act};
+use super::filters::Filters;
 use super::options::Global;
 use super::outbox::connect;
-use super::settings::parsed;
+use super::record::{RecordArgs, record};
+use super::settings::WrongSettings;
 use super::{output, story, topics};
+use crate::operator::act::Action;
+use crate::operator::find::{self, COUNT_MAX, Found};
+use crate::operator::terms::{IdPart, Query};
+use crate::times::clock;
+
+#[derive(Debug, Subcommand)]
+pub enum MessagesCommand {
+    /// Find messages, newest first
+    #[command(visible_alias = "ls", aliases = ["search", "find"])]
+    List(ListArgs),
+    /// Show one message with its payload and every attempt
+    #[command(aliases = ["get", "view", "describe"])]
+    Show {
+        /// Id of the message, or its first or last 8 digits
+        id: IdPart,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Write a golden message from a real one, so that its fault becomes a test of the plugin
+    Record(RecordArgs),
+    /// Give messages up: they become dead, with the reason "discarded"
+    Discard(Choice),
+    /// Retry pending messages now instead of at their next due time
+    #[command(visible_alias = "retry")]
+    RetryNow(Choice),
+}
+
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    /// Show at most this many messages
+    #[arg(long, short = 'n', value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+    /// Show the messages that follow this one: name the last id of the previous page
+    #[arg(long, value_name = "ID")]
+    after: Option<uuid::Uuid>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    filters: Filters,
+}
 
 pub async fn messages(global: &Global, command: MessagesCommand) -> anyhow::Result<()> {
     match command {
-        MessagesCommand::List { state, topic, reason, limit, after, json } => {
-            let state = state.as_deref().map(parsed::<State>).transpose()?;
-            let reason = reason.as_deref().map(parsed::<Reason>).transpose()?.map(|reason| reason.as_str().to_owned());
-            let (store, asked) = (connect(global).await?, topic.clone());
-            let filter = MessageFilter { state, topic, reason };
-            let messages = store.admin.list(&filter, after.map(MessageId), limit).await?;
-            if json {
-                return output::json(&messages);
-            }
-            if messages.is_empty() {
-                output::line("no messages");
-                return topics::warn_if_unknown(&*store.admin, asked.as_deref()).await;
-            }
-            let head = ["id", "topic", "key", "state", "attempts", "published", "reason", "error"];
-            output::line(output::table(&head, &messages.iter().map(row).collect::<Vec<_>>()));
-        }
-        MessagesCommand::Show { id, json } => {
-            let admin = connect(global).await?.admin;
-            let Some(message) = admin.show(MessageId(id)).await? else {
-                bail!("there is no message {id}");
-            };
-            if json {
-                return output::json(&message);
-            }
-            // A failure to count is ignored: the message can be shown without it.
-            let topics = admin.stats().await.unwrap_or_default();
-            output::line(story::story(&message, &topics));
-        }
-        MessagesCommand::Discard { ids } => {
-            let ids = message_ids(&ids);
-            let asked = ids.len();
-            let count = connect(global).await?.admin.discard(&Selection::Ids(ids), u32::MAX).await?;
-            report(count, asked, "discarded", "delivered and discarded messages cannot be discarded")?;
-        }
-        MessagesCommand::RetryNow { ids } => {
-            let ids = message_ids(&ids);
-            let asked = ids.len();
-            let count = connect(global).await?.admin.retry_now(&Selection::Ids(ids), u32::MAX).await?;
-            report(count, asked, "due now", "only pending messages can be retried now")?;
-        }
+        MessagesCommand::List(args) => list(global, args).await,
+        MessagesCommand::Show { id, json } => show(global, &id, json).await,
+        MessagesCommand::Record(args) => record(global, args).await,
+        MessagesCommand::Discard(choice) => act(global, Action::Discard, choice, Duration::ZERO).await,
+        MessagesCommand::RetryNow(choice) => act(global, Action::RetryNow, choice, Duration::ZERO).await,
+    }
+}
+
+pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
+    let query = args.filters.terms().query().map_err(WrongSettings::one)?;
+    let (store, after) = (connect(global).await?.admin, args.after.map(MessageId));
+    let found = search(&*store, &query, after, args.limit as usize).await?;
+    let listed = found.messages.iter().chain(&found.older_undelivered);
+    let messages: Vec<&MessageSummary> = listed.map(|Listed { summary, .. }| summary).collect();
+    if args.json {
+        output::json(&messages)?;
+    } else if messages.is_empty() {
+        output::line("no messages");
+        topics::warn_if_unknown(&*store, &args.filters.topic).await;
+    } else {
+        let head = ["id", "topic", "key", "state", "attempts", "published", "reason", "error"];
+        output::line(output::table(&head, &messages.into_iter().map(row).collect::<Vec<_>>()));
+    }
+    if let Some(next) = found.next {
+        let has_more = found.count.more || found.count.count > found.messages.len() as u64;
+        let shown = has_more.then(|| format!("shown: {} of {}", found.messages.len(), found.count.with("message")));
+        let older = if found.older_undelivered.is_empty() { "" } else { ", and older undelivered ones" };
+        let searched = found.searched.map(|searched| find::only_searched(searched, after) + older);
+        let notes: Vec<String> =
+            [shown, searched, Some(format!("go on with --after {next}"))].into_iter().flatten().collect();
+        output::note(&notes.join("; "));
     }
     Ok(())
 }
 
-fn report(count: u64, asked: usize, done: &str, why_not: &str) -> anyhow::Result<()> {
-    output::line(format!("{done}: {count} of {asked}"));
-    if count < asked as u64 {
-        bail!("{} of {asked} were left as they are: {why_not}", asked as u64 - count);
+/// Searches for text in one window. Any other search goes on until its page is full.
+async fn search(
+    store: &dyn OutboxAdmin,
+    query: &Query,
+    after: Option<MessageId>,
+    limit: usize,
+) -> anyhow::Result<Found> {
+    let first = find::page(store, query, after, limit).await?;
+    if query.search.text.is_some() || first.next.is_none() || first.messages.len() == limit {
+        return Ok(first);
     }
-    Ok(())
-}
-
-/// Drops duplicates, which would count as left over.
-fn message_ids(ids: &[Uuid]) -> Vec<MessageId> {
-    ids.iter().copied().map(MessageId).collect::<BTreeSet<_>>().into_iter().collect()
+    let ids = find::all(store, query, after, limit + 1).await?;
+    let next = (ids.len() > limit).then(|| ids[limit - 1]);
+    let mut found = Found { next, ..Found::default() };
+    for ids in ids[..limit.min(ids.len())].chunks(COUNT_MAX) {
+        found.messages.extend(store.listed(ids, Extent::ROWS).await?);
+    }
+    Ok(found)
 }
 
 fn row(message: &MessageSummary) -> Vec<String> {
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
+    let ago = output::relative(message.created_at_ms);
+    let published = match output::terminal_width() {
+        Some(output::WIDE..) => format!("{} UTC, {ago}", clock(message.created_at_ms)),
+        _ => ago,
+    };
     vec![
-        message.id.clone(),
+        output::id(&message.id),
         message.topic.clone(),
         text(&message.key),
         message.state.clone(),
         message.attempts.to_string(),
-        output::relative(message.created_at_ms),
+        published,
         text(&message.reason),
         text(&message.last_error),
     ]
+}
+
+async fn show(global: &Global, id: &IdPart, json: bool) -> anyhow::Result<()> {
+    let store = connect(global).await?.admin;
+    let id = find::one(&*store, id).await??;
+    let message = store.show(id).await?.with_context(|| format!("there is no message {id}"))?;
+    if json {
+        return output::json(&message);
+    }
+    // A failure to count is ignored: the message can be shown without it.
+    let topics = store.stats().await.unwrap_or_default();
+    output::line(story::story(&message, &topics));
+    Ok(())
 }

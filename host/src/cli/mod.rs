@@ -1,13 +1,17 @@
 //! The command line: the only place that reads settings, builds the parts and prints.
 
+mod act;
 mod admin_server;
 mod args;
+mod changes;
 mod chores;
 mod configuration;
 mod database_name;
 mod delivery;
 mod demo;
 mod doctor;
+mod failures;
+mod filters;
 mod init;
 mod keys;
 mod messages;
@@ -21,7 +25,7 @@ mod progress;
 mod publish;
 mod purge;
 mod receive;
-mod redrive;
+mod record;
 mod relay_api;
 mod reload;
 mod run;
@@ -30,6 +34,7 @@ mod shell;
 mod stats;
 mod story;
 mod topics;
+mod user;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -81,13 +86,19 @@ async fn command(global: &Global, command: Command) -> anyhow::Result<ExitCode> 
         Command::Migrate(args) => migrate::migrate(global, args).await?,
         Command::Publish(args) => publish::publish(global, args).await?,
         Command::Messages(command) => messages::messages(global, command).await?,
+        Command::Ls(args) => messages::list(global, args).await?,
+        Command::Failures(args) => failures::failures(global, args).await?,
+        Command::Changes(args) => changes::changes(global, args).await?,
         Command::Keys(args) => keys::keys(global, args).await?,
         Command::Stats(args) => stats::stats(global, args).await?,
-        Command::Redrive(args) => redrive::redrive(global, args).await?,
+        Command::Redrive(args) => act::redrive(global, args).await?,
         Command::Purge(args) => purge::purge(global, args).await?,
-        Command::Pause(args) => topics::pause(global, &args.topic).await?,
-        Command::Resume(args) => topics::resume(global, &args.topic).await?,
+        Command::Pause(args) => topics::pause(global, &args.topics).await?,
+        Command::Resume(args) => topics::resume(global, &args.topics).await?,
         Command::Plugin(command) => plugin::plugin(global, command).await?,
+        Command::Plugins { command, list } => {
+            plugin::plugin(global, command.unwrap_or(plugin::PluginCommand::List(list))).await?
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -98,7 +109,7 @@ fn fail(error: &anyhow::Error) -> ExitCode {
         Some(wrong) => (wrong.to_string(), ExitCode::from(2)),
         None => (format!("outboxd: {error:#}"), ExitCode::FAILURE),
     };
-    logging::say(&text);
+    logging::say_at("ERROR", &text);
     logging::flush();
     code
 }

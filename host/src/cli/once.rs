@@ -30,6 +30,7 @@ pub async fn run_once(
     let stopped = deliver(&delivery.relay, &*delivery.handlers, &*store.admin, shutdown).await;
     delivery.finish_traces().await;
     let stopped = stopped.context("cannot deliver")?;
+    delivery.recent.tallying.share(&*store.admin).await;
     // A failure to count is ignored: everything that was due is delivered.
     let topics = store.admin.stats().await.unwrap_or_default();
     metrics::tell_unrouted(&topics, &*delivery.handlers, &mut HashSet::new());

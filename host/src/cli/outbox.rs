@@ -92,7 +92,7 @@ pub async fn open_when_reachable(
 
 /// Adds the name of the database to an error that came from the outbox.
 pub fn with_database(global: &Global, error: anyhow::Error) -> anyhow::Error {
-    let is_of_the_outbox = error.chain().any(|cause| cause.is::<StoreError>());
+    let is_of_the_outbox = error.chain().any(|cause| cause.is::<StoreError>() || cause.is::<crate::bulk::Broken>());
     match load_plain(global) {
         Ok(config) if is_of_the_outbox => error.context(described(&config)),
         _ => error,

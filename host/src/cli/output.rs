@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use outboxd_core::one_line;
 use serde::Serialize;
 
+use crate::operator::words::short_id;
 use crate::process::logging;
 pub use crate::times::{moment, relative, span};
 
@@ -39,7 +40,53 @@ pub fn json(value: &impl Serialize) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Lays out `rows` under `head`. Cells are cut at 60 characters, and at 200 in the last column, which holds errors.
+/// Prints a remark on a result to stderr, where it disturbs no program that reads the result.
+pub fn note(text: &str) {
+    logging::say(&format!("outboxd: {text}"));
+}
+
+/// Prints the first `limit` items as JSON or as a table, and says if there are more.
+pub fn list<T: Serialize>(
+    name: &str,
+    mut items: Vec<T>,
+    limit: u32,
+    as_json: bool,
+    head: &[&str],
+    row: fn(&T) -> Vec<String>,
+) -> anyhow::Result<()> {
+    let has_more = items.len() > limit as usize;
+    items.truncate(limit as usize);
+    if as_json {
+        json(&items)?;
+    } else if items.is_empty() {
+        line(format!("no {name}"));
+    } else {
+        line(table(head, &items.iter().map(row).collect::<Vec<_>>()));
+    }
+    if has_more {
+        note(&format!("there are more {name} than these {limit}; --limit shows more"));
+    }
+    Ok(())
+}
+
+/// The width of the terminal, if stdout is one. Characters.
+pub fn terminal_width() -> Option<usize> {
+    rustix::termios::tcgetwinsize(io::stdout()).ok().map(|size| usize::from(size.ws_col)).filter(|width| *width > 0)
+}
+
+/// A narrower terminal gets short ids. Characters.
+pub const WIDE: usize = 150;
+
+/// Writes a message's id for a table.
+pub fn id(id: &str) -> String {
+    if matches!(terminal_width(), Some(..WIDE)) { short_id(id) } else { id }.into()
+}
+
+/// A column is not made narrower than this to fit a terminal. Characters.
+const COLUMN_WIDTH_MIN: usize = 9;
+
+/// Lays out `rows` under `head`. Cells are cut at 60 characters, and at 200 in the last column, which holds errors. If a
+/// terminal is too narrow, that column goes below its row, and the widest of the others are cut further.
 pub fn table(head: &[&str], rows: &[Vec<String>]) -> String {
     let cut = |(index, cell): (usize, &String)| one_line(cell, if index + 1 == head.len() { 200 } else { 60 });
     let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().enumerate().map(cut).collect()).collect();
@@ -47,11 +94,27 @@ pub fn table(head: &[&str], rows: &[Vec<String>]) -> String {
         let cells = rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count());
         cells.chain([head[column].chars().count()]).max().unwrap_or(0)
     };
-    let widths: Vec<usize> = (0..head.len()).map(width).collect();
+    let mut widths: Vec<usize> = (0..head.len()).map(width).collect();
+    let needed = |widths: &[usize]| widths.iter().map(|width| width + 2).sum::<usize>().saturating_sub(2);
+    let room = terminal_width().unwrap_or(usize::MAX);
+    if needed(&widths) > room {
+        widths.pop();
+    }
+    for _ in room..needed(&widths) {
+        if let Some(widest) = widths.iter_mut().filter(|width| **width > COLUMN_WIDTH_MIN).max() {
+            *widest -= 1;
+        }
+    }
     let mut text = String::new();
     for row in std::iter::once(head.iter().map(|cell| (*cell).to_owned()).collect()).chain(rows) {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
+        let cells = row.iter().zip(&widths).map(|(cell, width)| match cell.chars().count() > *width {
+            true => format!("{cell:.0$}…", width - 1),
+            false => format!("{cell:<width$}"),
+        });
         let _ = writeln!(text, "{}", cells.collect::<Vec<_>>().join("  ").trim_end());
+        if let Some(below) = row.get(widths.len()).filter(|cell| !cell.is_empty()) {
+            let _ = writeln!(text, "    {below}");
+        }
     }
     text.truncate(text.trim_end().len());
     text

@@ -1,13 +1,18 @@
 //! `outboxd purge`: deletes old messages that were delivered or are dead.
 
-use outboxd_store::Finished;
+use std::time::Duration;
+
+use outboxd_store::{Finished, OutboxAdmin, Search};
 
 use super::args::PurgeArgs;
 use super::options::Global;
 use super::outbox::connect;
-use super::output;
 use super::progress::Progress;
-use super::settings::WrongSettings;
+use super::settings::{WrongSettings, parsed};
+use super::{output, user};
+use crate::bulk::{Broken, Done};
+use crate::operator::find;
+use crate::times::now_ms;
 
 /// Most rows that one statement deletes.
 const BATCH: u32 = 1000;
@@ -22,19 +27,31 @@ pub async fn purge(global: &Global, args: PurgeArgs) -> anyhow::Result<()> {
             )));
         }
     };
-    let store = connect(global).await?;
-    let progress = Progress::new("deleting");
-    let mut total = 0;
-    loop {
-        let purged = store.admin.purge(state, args.older_than, BATCH).await?;
-        total += purged;
-        progress.at(total);
-        if purged < u64::from(BATCH) {
-            break;
-        }
+    let store = connect(global).await?.admin;
+    if args.dry_run {
+        let until = now_ms().saturating_sub(i64::try_from(args.older_than.as_millis()).unwrap_or(i64::MAX));
+        let old = Search { states: vec![parsed(&args.state)?], time_ms: 0..until.max(0), ..Search::default() };
+        let count = find::count(&*store, &old.into()).await?.with(&format!("{} message", args.state));
+        let except = if state == Finished::Dead { ", except any that block their key" } else { "" };
+        output::line(format!("would delete {count}{except}; nothing was changed"));
+        return Ok(());
     }
-    drop(progress);
+    let what = format!("{} messages older than {}", args.state, humantime::format_duration(args.older_than));
+    let done = user::person().changes(&*store, "purge", &what, delete(&*store, state, args.older_than)).await;
+    let total = done.map_err(|broken| broken.error)?.changed;
     let messages = if total == 1 { "message" } else { "messages" };
     output::line(format!("{total} {} {messages} deleted", args.state));
     Ok(())
+}
+
+async fn delete(store: &dyn OutboxAdmin, state: Finished, older_than: Duration) -> Result<Done, Broken> {
+    let (progress, mut changed) = (Progress::new("deleting"), 0);
+    loop {
+        let purged = store.purge(state, older_than, BATCH).await.map_err(|error| Broken { changed, error })?;
+        changed += purged;
+        progress.at(changed);
+        if purged < u64::from(BATCH) {
+            return Ok(Done { changed, more: false });
+        }
+    }
 }

@@ -100,6 +100,8 @@ fn start_chores(
     let (admin, outbox) = (&store.admin, &store.outbox);
     let (handlers, plugins) = (&delivery.handlers, delivery.plugins.clone());
     chores.start(|end| metrics::upkeep_until(metrics, end));
+    let (recent, tallies, counted) = (delivery.recent.clone(), admin.clone(), snapshot.clone());
+    chores.start(|end| async move { recent.tallying.share_until(&*tallies, counted, end).await });
     chores.start(|end| metrics::watch_until(admin.clone(), outbox.clone(), handlers.clone(), snapshot, end));
     chores.start(|end| unorder::unorder_until(admin.clone(), handlers.clone(), end));
     chores.start(|end| async move { plugins.watch(end).await });

@@ -6,6 +6,7 @@ use outboxd_core::{one_line, safe_text};
 use outboxd_store::{HistoryEntry, MessageDetail, MessageSummary, TopicStats};
 
 use super::output::{moment, relative, span};
+use crate::operator::words::{fate, trace_id};
 
 /// Tells everything about one message. `topics` tell whether its topic is paused.
 pub fn story(message: &MessageDetail, topics: &[TopicStats]) -> String {
@@ -20,6 +21,9 @@ pub fn story(message: &MessageDetail, topics: &[TopicStats]) -> String {
         line("key", one_line(key, 200));
     }
     line("state", state(message));
+    if matches!(summary.state.as_str(), "dead" | "delivered") {
+        line("end", fate(summary));
+    }
     if let Some(why) = why_it_waits(&message.summary, topics) {
         line("waits", why);
     }
@@ -48,7 +52,7 @@ pub fn story(message: &MessageDetail, topics: &[TopicStats]) -> String {
         line("history", "no attempt yet".into());
     }
     for entry in &message.history {
-        let _ = writeln!(text, "\n{}", attempt(entry));
+        let _ = writeln!(text, "\n{}", attempt(entry, trace_id(message, entry)));
     }
     text.truncate(text.trim_end().len());
     text
@@ -80,7 +84,7 @@ fn state(message: &MessageDetail) -> String {
     format!("{}{reason}{when}", summary.state)
 }
 
-fn attempt(entry: &HistoryEntry) -> String {
+fn attempt(entry: &HistoryEntry, trace: Option<&str>) -> String {
     let mut text =
         format!("attempt {:<3} {}  {}, took {}", entry.attempt, moment(entry.at_ms), entry.result, span(entry.took_ms));
     if let Some(reason) = &entry.reason {
@@ -92,7 +96,10 @@ fn attempt(entry: &HistoryEntry) -> String {
     if let Some(digest) = &entry.digest {
         let _ = write!(text, ", plugin {}", digest.chars().take(12).collect::<String>());
     }
-    for (name, value) in [("error", &entry.error), ("answer", &entry.response)] {
+    let trace = trace.map(str::to_owned);
+    for (name, value) in
+        [("error", &entry.error), ("request", &entry.request), ("answer", &entry.response), ("trace", &trace)]
+    {
         if let Some(value) = value.as_ref().filter(|value| !value.is_empty()) {
             let _ = write!(text, "\n    {name}: {}", safe_text(value, 2000));
         }

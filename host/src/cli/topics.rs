@@ -4,33 +4,36 @@ use outboxd_store::{Changed, OutboxAdmin, TopicStats};
 
 use super::options::Global;
 use super::settings::WrongSettings;
-use super::{outbox, output};
+use super::{outbox, output, user};
+use crate::operator::person::Switch;
 use crate::toml_reader::nearest;
 
-pub async fn pause(global: &Global, topic: &str) -> anyhow::Result<()> {
-    if topic.contains('*') {
+pub async fn pause(global: &Global, topics: &[String]) -> anyhow::Result<()> {
+    if let Some(topic) = topics.iter().find(|topic| topic.contains('*')) {
         return Err(WrongSettings::one(format!(
             "nothing is paused: {topic:?} is a pattern; name one topic, as \"outboxd stats\" shows it"
         )));
     }
     let admin = outbox::connect(global).await?.admin;
-    let text = match admin.pause(topic).await? {
-        Changed::Yes => "is paused: its messages wait on every relay until \"outboxd resume\"",
-        Changed::No => "was paused already",
-    };
-    output::line(format!("topic {topic:?} {text}"));
-    warn_if_unknown(&*admin, Some(topic)).await
+    for topic in topics {
+        let text = match user::person().switches(&*admin, topic, Switch::Pause).await? {
+            Changed::Yes => "is paused: its messages wait on every relay until \"outboxd resume\"",
+            Changed::No => "was paused already",
+        };
+        output::line(format!("topic {topic:?} {text}"));
+    }
+    warn_if_unknown(&*admin, topics).await;
+    Ok(())
 }
 
 /// Warns if a topic that was named on the command line has no message, since it may be misspelt.
-pub async fn warn_if_unknown(admin: &dyn OutboxAdmin, topic: Option<&str>) -> anyhow::Result<()> {
+pub async fn warn_if_unknown(admin: &dyn OutboxAdmin, named: &[String]) {
     // A failure to count is ignored: the command itself is done.
-    if let (Some(topic), Ok(topics)) = (topic, admin.stats().await)
-        && let Some(hint) = unknown_topic(topic, &topics)
+    if !named.is_empty()
+        && let Ok(topics) = admin.stats().await
     {
-        output::line(hint);
+        named.iter().filter_map(|topic| unknown_topic(topic, &topics)).for_each(output::line);
     }
-    Ok(())
 }
 
 fn unknown_topic(topic: &str, topics: &[TopicStats]) -> Option<String> {
@@ -44,12 +47,15 @@ fn unknown_topic(topic: &str, topics: &[TopicStats]) -> Option<String> {
     Some(format!("topic {topic:?} has no message now{patterns}{}", near.unwrap_or_default()))
 }
 
-pub async fn resume(global: &Global, topic: &str) -> anyhow::Result<()> {
-    let text = match outbox::connect(global).await?.admin.resume(topic).await? {
-        Changed::Yes => "is resumed",
-        Changed::No => "was not paused",
-    };
-    output::line(format!("topic {topic:?} {text}"));
+pub async fn resume(global: &Global, topics: &[String]) -> anyhow::Result<()> {
+    let admin = outbox::connect(global).await?.admin;
+    for topic in topics {
+        let text = match user::person().switches(&*admin, topic, Switch::Resume).await? {
+            Changed::Yes => "is resumed",
+            Changed::No => "was not paused",
+        };
+        output::line(format!("topic {topic:?} {text}"));
+    }
     Ok(())
 }
 

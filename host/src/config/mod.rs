@@ -49,6 +49,8 @@ pub struct Config {
     pub admin_from: Source,
     /// Token for the page and its API. Required if `admin` is not a loopback address.
     pub admin_token: Option<secrecy::SecretString>,
+    /// Name that every page shows, for example `production`. Default: none.
+    pub environment: Option<String>,
     pub migrate: MigrateMode,
     pub pooler: Pooler,
     /// Direct URL of the database, for LISTEN, if `database` leads through a transaction pooler.

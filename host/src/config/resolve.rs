@@ -119,6 +119,10 @@ pub fn resolve(
         ceiling,
         roots: sandbox::roots(&sandbox_section),
         secrets: secrets(&reader.section("secrets"), environment, read_secret),
+        environment: environment
+            .get("OUTBOXD_ENVIRONMENT")
+            .filter(|name| !name.is_empty())
+            .or(reader.string("environment")),
         traces: collector(&reader),
     };
     reader.finish()?;

@@ -9,6 +9,7 @@ mod handlers;
 mod labels;
 mod metered;
 mod recent;
+mod tally;
 
 use std::time::Duration;
 
@@ -20,7 +21,8 @@ pub use gauges::{Snapshot, tell_unrouted, watch_until};
 pub use handlers::MeteredHandlers;
 pub use labels::TOPICS_MAX;
 pub use metered::Metered;
-pub use recent::{Failure, Recent, SLOT, SLOTS, Series};
+pub use recent::{Failure, Recent};
+pub use tally::{SHARE_EVERY, Tallying};
 
 /// Pause between two calls of [`upkeep_until`].
 const UPKEEP: Duration = Duration::from_secs(5);

@@ -16,6 +16,7 @@
 //! Absent on purpose: the database, and the decision what becomes of a message.
 
 mod cache;
+mod candidates;
 mod compile;
 pub mod egress;
 mod folder;
@@ -34,6 +35,7 @@ mod sandbox;
 mod secrets;
 mod serving;
 
+pub use candidates::Candidates;
 pub use compile::{COMPONENT_BYTES_MAX, ChildCompiler, Compiler, Content, child_main};
 pub(crate) use compile::{Kind, kind, one_line};
 pub use egress::{BrokerSend, Exchange};

@@ -2,15 +2,18 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outboxd_core::{Claim, Draft, Outcome};
+use outboxd_core::{Checkpoint, Claim, Draft, Outcome};
+use serde::Deserialize as _;
+use serde_json::Value;
 
 use super::cache::Cache;
 use super::compile::{self, Content};
-use super::egress::{BrokerSend, Exchange, Exchanges};
-use super::folder::{Golden, prepare, resumed_at};
+use super::egress::{BrokerScript, BrokerSend, Exchange, Exchanges, Script, ScriptedReply};
+use super::folder::{Golden, prepare, resumed_from};
 use super::manifest::Manifest;
 use super::sandbox::{Sandbox, SandboxOptions};
 use super::serving::Guest;
+use crate::brokers::Brokers;
 use crate::handler::Handler;
 
 /// A single component without a folder: for `plugin check`, `plugin invoke` and tests.
@@ -20,6 +23,7 @@ pub struct OnePlugin {
     pub digest: String,
     pub handler: Arc<dyn Handler>,
     guest: Arc<Guest>,
+    brokers: Brokers,
     /// The time to check, compile and start it once. It includes compiling only if the cache did not hold it.
     loading: Duration,
 }
@@ -67,12 +71,13 @@ impl OnePlugin {
         manifest: Manifest,
     ) -> Result<OnePlugin, String> {
         let cache = Arc::new(Cache::open_or_temporary(cache_dir, options.compiler.clone())?);
+        let brokers = options.brokers.clone();
         let sandbox = Arc::new(Sandbox::new(options)?);
         let started = Instant::now();
         let version = prepare(&sandbox, cache, name, &content, manifest.clone()).await?;
         let loading = started.elapsed();
         let guest = Arc::new(Guest { sandbox, version });
-        Ok(OnePlugin { manifest, digest: content.digest, handler: guest.clone(), guest, loading })
+        Ok(OnePlugin { manifest, digest: content.digest, handler: guest.clone(), guest, brokers, loading })
     }
 
     /// Hands one message over, through the plugin's grants. The error is a failure of the host.
@@ -82,15 +87,34 @@ impl OnePlugin {
 
     /// The same, with the checkpoint of an earlier attempt.
     pub async fn resume(&self, claim: &Claim, saved: Option<Vec<u8>>) -> Result<Invoked, String> {
+        self.replay(claim, saved.and_then(|bytes| Checkpoint::after(None, bytes)), None).await
+    }
+
+    /// The same, with a real message's checkpoint. If `replies` are given, as a golden message writes them, nothing is
+    /// sent: they answer the requests, brokers confirm, and TCP is refused.
+    pub async fn replay(
+        &self,
+        claim: &Claim,
+        checkpoint: Option<Checkpoint>,
+        replies: Option<&[Value]>,
+    ) -> Result<Invoked, String> {
         let Guest { sandbox, version } = &*self.guest;
+        let (mut gateway, mut script) = (version.code.setup.gateway.clone(), None);
+        if let Some(replies) = replies {
+            let replies: Result<Vec<_>, _> = replies.iter().map(ScriptedReply::deserialize).collect();
+            let replies = replies.map_err(|error| format!("a reply is not valid: {error}"))?;
+            let protocol = |name: &String| Some((name.clone(), self.brokers.get(name)?.options().protocol));
+            let protocols = self.manifest.grants.brokers.keys().filter_map(protocol).collect();
+            let played = Arc::new(Script::new(&replies, BrokerScript::new(&protocols, &[])));
+            (gateway, script) = (gateway.rehearsal(played.clone()), Some(played));
+        }
         let exchanges = Arc::new(Exchanges::default());
-        let gateway = version.code.setup.gateway.watched(exchanges.clone());
-        let control = resumed_at(saved);
+        let (gateway, control) = (gateway.watched(exchanges.clone()), resumed_from(checkpoint));
         let report = version.code.call(sandbox, Arc::new(claim.clone()), control, Some(gateway)).await?;
         Ok(Invoked {
             outcome: report.verdict.outcome,
             requests: exchanges.take(),
-            sends: exchanges.take_sends(),
+            sends: script.map_or_else(|| exchanges.take_sends(), |script| script.confirmed()),
             response_excerpt: report.response_excerpt,
             published: report.published,
             saved: report.saved,

@@ -3,8 +3,8 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
-use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, LazyLock, OnceLock};
+use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::{Condvar, Mutex};
 use tracing_subscriber::EnvFilter;
@@ -20,6 +20,9 @@ const LAST_WORDS: Duration = Duration::from_millis(500);
 
 /// The clients of brokers log each try to connect, and the relay tells an outage once. A filter may name them again.
 const QUIET_CLIENTS: &str = "lapin=off,async_nats=off,rdkafka=off,redis=off";
+
+/// `json` for one object a line. Default: text.
+static FORMAT: LazyLock<String> = LazyLock::new(|| std::env::var("OUTBOXD_LOG_FORMAT").unwrap_or_default());
 
 static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
 
@@ -42,18 +45,37 @@ pub fn start() {
     });
     // Plugins can make the engine warn as often as they like, and its lines do not name the plugin.
     let filter = filter.add_directive(format!("{ENGINE_NAME}=error").parse().expect("a directive"));
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(Writer(queue.clone()))
-        .with_ansi(io::stderr().is_terminal())
-        .with_target(false)
-        .init();
+    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(Writer(queue.clone())).with_target(false);
+    match FORMAT.as_str() {
+        "json" => return lines.json().flatten_event(true).with_span_list(false).init(),
+        "" | "text" => {}
+        other => {
+            say(&format!("outboxd: OUTBOXD_LOG_FORMAT={other:?} is neither \"text\" nor \"json\"; using \"text\""))
+        }
+    }
+    lines.with_ansi(io::stderr().is_terminal()).init();
+}
+
+/// Writes a line that no filter holds back in the format of the log.
+fn formatted(level: &str, text: &str) -> String {
+    match FORMAT.as_str() {
+        "json" => {
+            let timestamp = humantime::format_rfc3339_micros(SystemTime::now()).to_string();
+            format!("{}\n", serde_json::json!({ "timestamp": timestamp, "level": level, "message": text }))
+        }
+        _ => format!("{text}\n"),
+    }
 }
 
 /// Writes a line to stderr, after the log lines that wait.
 pub fn say(text: &str) {
+    say_at("INFO", text);
+}
+
+/// The same, with a level for a log in JSON.
+pub fn say_at(level: &str, text: &str) {
     match QUEUE.get() {
-        Some(queue) => queue.push(format!("{text}\n").as_bytes()),
+        Some(queue) => queue.push(formatted(level, text).as_bytes()),
         // An error is ignored: there is nowhere else to report it.
         None => {
             let _ = writeln!(io::stderr(), "{text}");
@@ -103,8 +125,8 @@ impl Queue {
             let (line, dropped) = self.take();
             let _ = out.write_all(&line);
             if dropped > 0 {
-                let told = format!("outboxd: {dropped} log lines were dropped: nothing read stderr for a while\n");
-                let _ = out.write_all(told.as_bytes());
+                let told = format!("outboxd: {dropped} log lines were dropped: nothing read stderr for a while");
+                let _ = out.write_all(formatted("WARN", &told).as_bytes());
             }
             self.lines.lock().writing = false;
             self.changed.notify_all();

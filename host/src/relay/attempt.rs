@@ -252,6 +252,7 @@ impl Attempts {
             http_status: handled.http_status,
             response_excerpt: handled.response_excerpt,
             digest: handled.digest,
+            clues: handled.clues,
         };
         let Handled { follow_ups, has_checkpoint, .. } = handled;
         let settlement =

@@ -99,7 +99,7 @@ impl Handler for TracedHandler {
         let mut headers = HashMap::new();
         let own = Context::new().with_remote_span_context(span.span_context().clone());
         propagator.inject_context(&own, &mut headers);
-        let handled = self.inner.handle(&Arc::new(carrying(claim, headers.remove(TRACEPARENT))), call).await;
+        let mut handled = self.inner.handle(&Arc::new(carrying(claim, headers.remove(TRACEPARENT))), call).await;
 
         let (word, error) = parts(&handled.outcome);
         span.set_attribute(KeyValue::new("outboxd.outcome", word));
@@ -108,6 +108,7 @@ impl Handler for TracedHandler {
         }
         if let Some(error) = error {
             span.set_status(Status::error(error.to_owned()));
+            handled.clues.get_or_insert_default().trace_id = Some(span.span_context().trace_id().to_string());
         }
         span.end();
         handled

@@ -5,15 +5,15 @@ use async_trait::async_trait;
 use outboxd_core::{MessageId, Reason, State};
 use serde::Serialize;
 
-use crate::StoreError;
 use crate::from_row::from_row;
+use crate::{OutboxRecords, StoreError};
 
 /// The largest payload that [`OutboxAdmin::show`] loads. Bytes.
 pub(crate) const PAYLOAD_SHOWN_BYTES_MAX: i64 = 64 << 10;
 
 /// The operations that people perform on the outbox: look, redrive, purge, pause.
 #[async_trait]
-pub trait OutboxAdmin: Send + Sync {
+pub trait OutboxAdmin: OutboxRecords {
     /// Lists the messages that match, newest first; `after` continues behind the last row of the page before.
     async fn list(
         &self,
@@ -302,6 +302,14 @@ pub struct HistoryEntry {
     pub response: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
+    /// The method and the URL of the last request, without secrets. This field and the next two are kept for failures alone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<String>,
+    /// That request got no answer; `http_status` is then that of an earlier one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unanswered: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trace_id: Option<String>,
 }
 
 /// A topic with due messages that wait only for the spacing of their key's calls.

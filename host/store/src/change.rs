@@ -10,7 +10,7 @@ use serde::Serialize;
 use crate::row::milliseconds;
 use crate::{HistoryEntry, OnDelivered, StoreError};
 
-/// The longest error in a history entry. A row with 20 entries stays under 64 KiB, even if every byte of its errors is
+/// The longest error in a history entry. A row with 20 entries stays under 80 KiB, even if every byte of its errors is
 /// escaped.
 const HISTORY_ERROR_BYTES_MAX: usize = 1024;
 const HISTORY_RESPONSE_BYTES_MAX: usize = 256;
@@ -55,6 +55,12 @@ pub(crate) struct Entry {
     response: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     digest: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    request: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    unanswered: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trace_id: Option<String>,
 }
 
 impl Change {
@@ -73,6 +79,7 @@ impl Change {
             _ => settlement.rest.clone(),
         };
         let record = &settlement.record;
+        let clues = record.clues.as_deref().cloned().unwrap_or_default();
         let short = |text: &str, bytes_max| planted!(28, text.to_owned(), safe_text(text, bytes_max));
         Change {
             id: settlement.id,
@@ -95,6 +102,9 @@ impl Change {
                 http_status: record.http_status,
                 response: record.response_excerpt.as_deref().map(|text| short(text, HISTORY_RESPONSE_BYTES_MAX)),
                 digest: record.digest.as_deref().map(|text| short(text, HISTORY_DIGEST_BYTES_MAX)),
+                request: clues.request,
+                unanswered: clues.unanswered,
+                trace_id: clues.trace_id,
             },
         }
     }
@@ -174,6 +184,9 @@ impl Entry {
             http_status: self.http_status,
             response: self.response.clone(),
             digest: self.digest.clone(),
+            request: self.request.clone(),
+            unanswered: self.unanswered,
+            trace_id: self.trace_id.clone(),
         }
     }
 

@@ -3,6 +3,7 @@
 mod admin;
 mod keys;
 mod outbox;
+mod records;
 mod sequels;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,7 @@ use uuid::Uuid;
 
 use crate::row::milliseconds;
 use crate::wake::Signal;
-use crate::{HistoryEntry, OnDelivered};
+use crate::{HistoryEntry, Intervention, OnDelivered, TallySheet};
 
 /// The first time on the memory store's clock: 2026-01-01. Milliseconds since the epoch.
 const EPOCH_MS: i64 = 1_767_225_600_000;
@@ -34,6 +35,8 @@ pub(crate) struct Table {
     pub(crate) rows: BTreeMap<MessageId, Row>,
     paused: BTreeSet<String>,
     keys: keys::StoredKeys,
+    interventions: Vec<Intervention>,
+    tallies: TallySheet,
     started: Instant,
     /// The time that [`MemoryStore::advance`] has added to the clock.
     ahead: Duration,
@@ -92,6 +95,8 @@ impl MemoryStore {
             rows: BTreeMap::new(),
             paused: BTreeSet::new(),
             keys: BTreeMap::new(),
+            interventions: Vec::new(),
+            tallies: TallySheet::default(),
             started: Instant::now(),
             ahead: Duration::ZERO,
             ids: 0,

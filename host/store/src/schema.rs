@@ -19,7 +19,7 @@ pub(crate) struct Migration {
 /// The schema version that this binary migrates to.
 pub(crate) const VERSION: i64 = 5;
 
-/// The oldest schema version that this binary works on. Only checkpoints need a later one.
+/// The oldest schema version that this binary works on. Checkpoints, interventions and tallies need a later one.
 pub(crate) const VERSION_MIN: i64 = 4;
 
 /// The schema versions before and after a migration; they are equal if nothing was to do. 0 is an empty database.

@@ -20,6 +20,8 @@ impl Names {
             ("asleep_literal", "asleep"),
             ("control_literal", "control"),
             ("keys_literal", "keys"),
+            ("interventions_literal", "interventions"),
+            ("tallies_literal", "tallies"),
             ("seq_literal", "seq"),
             ("sleepers_literal", "sleepers"),
             ("versions_literal", "versions"),
@@ -34,7 +36,7 @@ impl Names {
     /// Names for MySQL. Its indexes belong to their table and have fixed names; its checks belong to the database.
     pub(crate) fn mysql(table: &TableName) -> Self {
         let mut values = vec![("table", table.in_mysql(table.table()))];
-        for part in ["control", "keys", "versions", "readable", "publish", "publish_with"] {
+        for part in ["control", "keys", "interventions", "tallies", "versions", "readable", "publish", "publish_with"] {
             values.push((part, table.in_mysql(&table.derived(part))));
         }
         for part in ["topic_check", "key_check", "dedup_key_check", "payload_check", "headers_check", "row_check"] {
@@ -60,7 +62,20 @@ impl Names {
             ("table_unqualified", quoted(table.table())),
             ("keys_unqualified", quoted(&table.derived("keys"))),
         ];
-        for part in ["control", "keys", "seq", "versions", "sleepers", "asleep", "new_id", "wake", "publish", "alone"] {
+        for part in [
+            "control",
+            "keys",
+            "interventions",
+            "tallies",
+            "seq",
+            "versions",
+            "sleepers",
+            "asleep",
+            "new_id",
+            "wake",
+            "publish",
+            "alone",
+        ] {
             values.push((part, qualified(&table.derived(part))));
         }
         for (part, suffix) in [

@@ -73,6 +73,7 @@ async fn fail(store: &MemoryStore, id: MessageId, text: &str) {
         http_status: Some(500),
         response_excerpt: Some(text.into()),
         digest: Some(text.into()),
+        clues: None,
     };
     let transition = Transition::Dead { reason: Reason::Trap, error: text.into() };
     let settlement = Settlement { record, ..Settlement::of(claim, transition) };

@@ -60,7 +60,13 @@ pub fn admin(store: Arc<dyn OutboxAdmin>) -> Admin {
     Admin {
         address: "127.0.0.1:8787".parse().expect("an address"),
         token: Arc::default(),
-        relay: RelayInfo { version: "0", database: "memory".into(), table: "outbox".into() },
+        relay: RelayInfo {
+            version: "0",
+            database: "memory".into(),
+            table: "outbox".into(),
+            environment: Some("staging".into()),
+        },
+        candidates: Arc::default(),
         metrics: PrometheusBuilder::new().build_recorder().handle(),
         snapshot: Arc::new(ArcSwap::from_pointee(snapshot)),
         recent: Arc::new(Recent::default()),

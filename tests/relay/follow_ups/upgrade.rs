@@ -6,8 +6,8 @@ use sqlx::{AssertSqlSafe, Connection as _, PgConnection, SqliteConnection};
 use super::{assert_says, install_publisher, messages};
 use crate::stage::{PATIENCE, Stage};
 
-const BACK_TO_VERSION_4: &str =
-    "alter table outbox drop column checkpoint; delete from outbox_versions where version > 4";
+const BACK_TO_VERSION_4: &str = "alter table outbox drop column checkpoint; drop table outbox_interventions;
+    drop table outbox_tallies; delete from outbox_versions where version > 4";
 
 #[tokio::main(flavor = "current_thread")]
 async fn execute(stage: &Stage, sql: &str) {
@@ -102,4 +102,27 @@ fn messages_of_version_4_stay_whole_in_every_state_on_sqlite_and_postgres() {
 
         assert_eq!((before.len(), before), (5, messages(&stage, "a")));
     }
+}
+
+/// docs/on-call.md: "a change is made and logged, but not kept"
+#[test]
+fn a_role_on_postgres_works_on_version_4_and_its_changes_are_kept_after_the_migration() {
+    let stage = Stage::postgres();
+    execute(&stage, BACK_TO_VERSION_4);
+    stage.install_verbs("");
+    let (url, id) = (role(&stage, "on_call"), stage.publish("verbs", r#"{"do": "cancel"}"#));
+    let as_role = |args: &[&str]| stage.outboxd(&[args, &["--database", &url]].concat());
+    assert!(!as_role(&["run", "--once"]).stderr.contains("tallies"));
+    assert_says(as_role(&["failures"]).ok(), "cancelled: asked to cancel");
+    assert_says(as_role(&["messages", "record", &id]).ok(), &id);
+
+    let redriven = as_role(&["redrive", "--all"]);
+
+    assert_says(&redriven.stderr, "1 changed; the change is made, but not kept");
+    assert_eq!(redriven.ok(), "1 dead letter will be retried\n");
+    stage.outboxd(&["migrate"]).ok();
+    as_role(&["run", "--once"]).ok();
+    as_role(&["pause", "verbs"]).ok();
+    assert_says(as_role(&["changes"]).ok(), "pause");
+    assert_says(as_role(&["failures"]).ok(), "1 time since");
 }

@@ -1,26 +1,74 @@
-// Refreshes the elements with data-live every few seconds. The page works without this script.
-"use strict";
+// Refreshes the elements with data-live every few seconds, and saves some clicks. The page works without this script.
 
 const EVERY_MS = 3000;
 
+/**
+ * Tells whether a person is using an element: if it were replaced, a click would hit something else, or a selection be lost.
+ * @param {Element} element
+ * @returns {boolean}
+ */
+function isInUse(element) {
+  const selection = getSelection();
+  const isSelected = selection !== null && !selection.isCollapsed && selection.containsNode(element, true);
+  return isSelected || element.querySelector(':focus-visible, button:hover, a:hover, details[open]') !== null;
+}
+
+/** @returns {Promise<void>} */
 async function refresh() {
-  const live = [...document.querySelectorAll("[data-live]")];
-  if (live.length === 0 || document.hidden) return;
+  const live = [...document.querySelectorAll('[data-live]')];
+  const stale = document.getElementById('stale');
+  if (live.length === 0 || stale === null) return;
   try {
-    // The query is left out: it holds the notice of an action, which was read already.
-    const answer = await fetch(location.pathname, { headers: { accept: "text/html" } });
-    if (!answer.ok) throw new Error(answer.status);
-    const fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
-    for (const old of live) {
-      // An element is not replaced while it has the focus or the pointer is on a button: a click would hit something else.
-      if (old.contains(document.activeElement) || old.querySelector("button:hover, a:hover")) continue;
+    if (document.hidden) return;
+    const answer = await fetch(location.origin + location.pathname + location.search, { signal: AbortSignal.timeout(15000) });
+    if (!answer.ok) throw new Error(String(answer.status));
+    const fresh = new DOMParser().parseFromString(await answer.text(), 'text/html');
+    for (const old of live.filter((element) => !isInUse(element))) {
       const now = fresh.getElementById(old.id);
-      if (now) old.replaceWith(document.adoptNode(now));
+      if (now) update(old, now);
     }
-    document.body.classList.remove("stale");
+    stale.textContent = '';
   } catch {
-    document.body.classList.add("stale");
+    stale.textContent ||= 'This page cannot be refreshed. Its numbers are old.';
+  } finally {
+    setTimeout(refresh, EVERY_MS);
   }
 }
 
-setInterval(refresh, EVERY_MS);
+/**
+ * Replaces only the nodes that differ, so that a screen reader keeps its place.
+ * @param {ChildNode} old
+ * @param {ChildNode} now
+ */
+function update(old, now) {
+  if (old.isEqualNode(now)) return;
+  if (old.childNodes.length === now.childNodes.length && old.cloneNode().isEqualNode(now.cloneNode())) {
+    for (const [index, child] of [...now.childNodes].entries()) update(old.childNodes[index], child);
+  } else {
+    old.replaceWith(now);
+  }
+}
+
+setTimeout(refresh, EVERY_MS);
+
+addEventListener('keydown', (event) => {
+  if (event.key !== '/' || event.ctrlKey || event.metaKey || document.activeElement?.matches('input, select')) return;
+  event.preventDefault();
+  document.getElementById('search')?.focus();
+});
+
+const all = document.querySelector('[data-all]');
+if (all instanceof HTMLInputElement) {
+  const boxes = [...document.querySelectorAll('input')].filter((input) => input.matches('.rows [type=checkbox]'));
+  const show = () => {
+    all.checked = boxes.every((box) => box.checked);
+    for (const button of document.querySelectorAll('.bar button'))
+      button.toggleAttribute('disabled', !boxes.some((box) => box.checked));
+  };
+  all.parentElement?.removeAttribute('hidden');
+  all.addEventListener('change', () => {
+    for (const box of boxes) box.checked = all.checked;
+  });
+  addEventListener('change', show);
+  addEventListener('pageshow', show);
+}

@@ -2,41 +2,46 @@
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use axum::response::Html;
 use maud::{Markup, html};
 use outboxd_store::{KeyState, KeySummary};
 
-use super::layout::{Notice, link, moment, page, text};
-use super::{Admin, ProblemPage};
+use super::frame::{Page, Shown};
+use super::layout::{hidden, link, moment, text};
+use crate::admin::Admin;
 use crate::admin::query::KeysQuery;
 use crate::times::span;
 
 /// Most keys on the page.
 const LIMIT: u32 = 100;
 
-pub async fn show(
-    State(admin): State<Admin>,
-    query: Result<Query<KeysQuery>, QueryRejection>,
-    notice: Result<Query<Notice>, QueryRejection>,
-) -> Result<Html<String>, ProblemPage> {
-    let (Query(query), Query(notice)) = (query?, notice?);
-    let keys = admin.store.keys(&query.filter()?, LIMIT).await?;
+pub async fn show(State(admin): State<Admin>, query: Result<Query<KeysQuery>, QueryRejection>) -> Shown {
+    let Query(query) = query?;
+    let keys = admin.store.keys(&query.filter()?, LIMIT + 1).await?;
     let back = link("/keys", &[("topic", query.topic.as_deref()), ("state", query.state.as_deref())]);
     let body = html! {
         h1 { "Keys" }
-        p.hint { "A key is listed while messages of it wait, in topics that are ordered or limited by key. The longest wait comes first; at most " (LIMIT) " are shown." }
+        p.hint { "A key is listed while messages of it wait, in topics that are ordered or limited by key. The longest wait comes first." }
         (filter(&query))
-        @if keys.is_empty() { p { "No keys match." } }
-        ul.rows {
-            @for key in &keys { (row(key, &back)) }
+        @if keys.is_empty() { p.panel.empty { "No keys match." } } @else {
+            div.panel {
+                form #chosen .bar method="post" {
+                    (hidden("back", &back))
+                    label.all hidden { input type="checkbox" data-all; " All" }
+                    span.hint { "Selected keys:" }
+                    button formaction="/do/keys/resume-key" { "Resume" }
+                    button formaction="/do/keys/skip" { "Skip their dead letters" }
+                }
+                ul.rows { @for key in keys.iter().take(LIMIT as usize) { (row(key, &back)) } }
+            }
         }
+        @if keys.len() > LIMIT as usize { p { "More than " (LIMIT) " keys match. " code { "outboxd keys --limit N" } " lists more." } }
     };
-    Ok(page("Keys · outboxd", notice.text(), body))
+    Ok(Page::new("Keys", body))
 }
 
 fn filter(query: &KeysQuery) -> Markup {
     html! {
-        form.filter method="get" action="/keys" {
+        form.filter.panel method="get" action="/keys" {
             label { "State " select name="state" {
                 option value="" { "any" }
                 @for state in KeyState::ALL {
@@ -53,8 +58,10 @@ fn row(key: &KeySummary, back: &str) -> Markup {
     let blocked = key.state == KeyState::Blocked.as_str();
     html! {
         li {
+            input type="checkbox" form="chosen" name="chosen" value=(serde_json::json!([key.topic, key.key]))
+                aria-label={ "Select " (outboxd_core::one_line(&key.key, 100)) };
             div {
-                b { (text(&key.key, 200)) } " "
+                a.title href=(link("/messages", &[("topic", Some(&key.topic)), ("key", Some(&key.key))])) { (text(&key.key, 200)) } " "
                 span.tag.bad[blocked] { (key.state) } " "
                 span.hint {
                     (text(&key.topic, 200)) ", since " (moment(key.since_ms))

@@ -1,215 +1,142 @@
-//! The list of messages, and the page of a single one.
+//! The search for messages.
 
-use axum::extract::rejection::{PathRejection, QueryRejection};
-use axum::extract::{Path, Query, State};
-use axum::response::Html;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
 use maud::{Markup, html};
 use outboxd_core::{Reason, State as MessageState};
-use outboxd_store::{HistoryEntry, MessageDetail, MessageSummary};
+use outboxd_store::Listed;
 
-use super::layout::{Notice, link, moment, page, text};
-use super::{Admin, Problem, ProblemPage};
-use crate::admin::query::{ListQuery, parse_id};
-use crate::times::span;
+use super::frame::{Page, Shown};
+use super::layout::{hidden, link_with, moment, state, text};
+use crate::admin::Admin;
+use crate::admin::query::Fields;
+use crate::operator::act::Action;
+use crate::operator::find;
+use crate::operator::terms::Terms;
+use crate::operator::words::{fate, sentence, short_id};
 
 /// Most messages on one page.
-const PAGE: u32 = 50;
+const PAGE: usize = 50;
 
-impl ListQuery {
-    fn link(&self, after: Option<&str>) -> String {
-        let query = [
-            ("state", self.state.as_deref()),
-            ("topic", self.topic.as_deref()),
-            ("reason", self.reason.as_deref()),
-            ("after", after),
-        ];
-        link("/messages", &query)
-    }
-}
+const ACTIONS: [(Action, &str); 3] =
+    [(Action::Redrive, "Redrive"), (Action::RetryNow, "Retry now"), (Action::Discard, "Discard")];
 
-pub async fn list(
-    State(admin): State<Admin>,
-    query: Result<Query<ListQuery>, QueryRejection>,
-    notice: Result<Query<Notice>, QueryRejection>,
-) -> Result<Html<String>, ProblemPage> {
-    let (Query(query), Query(notice)) = (query?, notice?);
-    let (filter, after) = query.filter()?;
-    // A message beyond those that are shown means that there is a next page.
-    let mut messages = admin.store.list(&filter, after, PAGE + 1).await?;
-    let next = messages.len() > PAGE as usize;
-    messages.truncate(PAGE as usize);
-    let next = messages.last().filter(|_| next).map(|last| query.link(Some(&last.id)));
+pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> Shown {
+    let Query(fields) = fields?;
+    let (terms, query, after) = (fields.terms(), fields.query()?, fields.after()?);
+    let found = find::page(&*admin.store, &query, after, PAGE).await?;
+    let title = if query.search.states == [MessageState::Dead] { "Dead letters" } else { "Messages" };
+    let page = |after: Option<&str>| link_with("/messages", &terms, &[("after", after)]);
+    let applies = |action: Action| action.states().iter().any(|state| query.search.takes(*state));
+    let is_empty = found.messages.is_empty() && found.older_undelivered.is_empty();
     let body = html! {
-        h1 { @if filter.state == Some(MessageState::Dead) { "Dead letters" } @else { "Messages" } }
-        (filter_form(&query))
-        @if messages.is_empty() { p { "No messages match." } } @else { (selection_form(&query, &messages)) }
-        nav aria-label="Pages of the list" {
-            @if query.after.is_some() { a href=(query.link(None)) { "First page" } " " }
-            @if let Some(next) = next { a rel="next" href=(next) { "Older messages" } }
-        }
-        (filter_actions(&query))
-    };
-    Ok(page("Messages · outboxd", notice.text(), body))
-}
-
-fn filter_form(query: &ListQuery) -> Markup {
-    let option = |value: &'static str, chosen: &Option<String>| {
-        html! { option value=(value) selected[chosen.as_deref() == Some(value)] { (value) } }
-    };
-    html! {
-        form.filter method="get" action="/messages" {
-            label { "State " select name="state" {
-                option value="" { "any" }
-                @for state in MessageState::ALL { (option(state.as_str(), &query.state)) }
-            } }
-            label { "Topic " input name="topic" value=(query.topic.as_deref().unwrap_or_default()); }
-            label { "Reason " select name="reason" {
-                option value="" { "any" }
-                @for reason in Reason::ALL { (option(reason.as_str(), &query.reason)) }
-            } }
-            button { "Show" }
-        }
-    }
-}
-
-fn selection_form(query: &ListQuery, messages: &[MessageSummary]) -> Markup {
-    html! {
-        form method="post" {
-            input type="hidden" name="back" value=(query.link(query.after.as_deref()));
-            ul.rows {
-                @for message in messages { (row(message)) }
-            }
-            div.actions role="group" aria-label="Actions on the selected messages" {
-                span { "Selected messages: " }
-                (buttons())
+        h1 { (title) }
+        (filter(&terms, &admin))
+        div.head {
+            h2 { (sentence(&found.count.with(if after.is_some() { "older message" } else { "message" }))) }
+            @if !is_empty {
+                div.actions role="group" aria-label="Actions on all matches" {
+                    @if applies(Action::Redrive) { a.button href=(link_with("/try", &terms, &[])) { "Try a plugin…" } }
+                    @for (action, word) in ACTIONS.into_iter().filter(|(action, _)| applies(*action)) {
+                        a.button href=(link_with(&format!("/confirm/{}", action.as_str()), &terms, &[])) {
+                            (word.trim_end_matches(" now")) " all…"
+                        }
+                    }
+                }
             }
         }
-    }
+        @if let Some(searched) = found.searched {
+            p.caveat { (sentence(&find::only_searched(searched, after))) ". Name a state or a time, or go on with the older messages below." }
+        }
+        @if is_empty { p.panel.empty { "No messages match." } } @else {
+            form.panel method="post" {
+                (hidden("back", &page(fields.one("after"))))
+                div.bar role="group" aria-label="Actions on the selected messages" {
+                    label.all hidden { input type="checkbox" data-all; " All" }
+                    span.hint { "Selected:" }
+                    @for (action, word) in ACTIONS.into_iter().filter(|(action, _)| applies(*action) || *action == Action::Discard) {
+                        button.harsh[action == Action::Discard] formaction={ "/do/messages/" (action.as_str()) } { (word) }
+                    }
+                }
+                ul.rows { @for message in &found.messages { (row(message)) } }
+                @if !found.older_undelivered.is_empty() {
+                    h3.bar { "Older matches that were not delivered" }
+                    ul.rows { @for message in &found.older_undelivered { (row(message)) } }
+                }
+            }
+        }
+        nav.actions aria-label="Pages of the list" {
+            @if after.is_some() { a.button href=(page(None)) { "First page" } }
+            @if let Some(next) = found.next { a.button rel="next" href=(page(Some(&next.to_string()))) { "Older messages" } }
+        }
+    };
+    Ok(Page::new(title, body))
 }
 
-fn buttons() -> Markup {
+/// Shows a field for each value of each term, so that no term is lost or hidden when the form is sent again.
+fn filter(terms: &Terms, admin: &Admin) -> Markup {
+    let values = |name: &str| Some(terms.values(name)).filter(|values| !values.is_empty()).unwrap_or(vec![""]);
+    let input = |name: &str, example: &str| {
+        html! {
+            @for value in values(name) {
+                label.wide[matches!(name, "text" | "cause")] {
+                    (sentence(name)) input name=(name) value=(value) placeholder=(example) list=[(name == "topic").then_some("known")];
+                }
+            }
+        }
+    };
+    let select = |name: &str, words: Vec<&str>| {
+        html! {
+            @for value in values(name) {
+                label { (sentence(name)) select name=(name) {
+                    option value="" { "any" }
+                    @for word in &words { option selected[*word == value] { (word) } }
+                    @if !value.is_empty() && !words.contains(&value) { option selected { (value) } }
+                } }
+            }
+        }
+    };
+    let rarer = [
+        ("key", ""),
+        ("id", "first or last 8 digits"),
+        ("header", "tenant=acme"),
+        ("since", "2h or 02:14"),
+        ("until", "2026-11-30"),
+    ];
+    let is_open = terms.pairs().any(|(name, _)| !["text", "state", "topic", "cause"].contains(&name));
     html! {
-        button formaction="/do/messages/redrive" { "Redrive" } " "
-        button formaction="/do/messages/retry-now" { "Retry now" } " "
-        button.harsh formaction="/do/messages/discard" { "Discard" }
+        form.filter.panel action="/messages" aria-label="Filter" {
+            (input("text", "in payload, key, headers or error"))
+            (select("state", MessageState::ALL.map(MessageState::as_str).into()))
+            (input("topic", ""))
+            @if !terms.values("cause").is_empty() { (input("cause", "")) }
+            button.primary { "Search" }
+            details open[is_open] {
+                summary { "More filters" }
+                div.filter {
+                    @for (name, example) in rarer { (input(name, example)) }
+                    (select("reason", Reason::ALL.iter().map(|reason| reason.as_str()).collect()))
+                }
+            }
+            datalist #known { @for stats in admin.snapshot.load().topics.iter().take(200) { option value=(stats.topic) {} } }
+        }
     }
 }
 
-fn row(message: &MessageSummary) -> Markup {
+fn row(Listed { summary: message, payload_start, .. }: &Listed) -> Markup {
     html! {
         li {
-            input type="checkbox" name="id" value=(message.id) aria-label={ "Select " (message.id) };
+            input type="checkbox" name="id" value=(message.id) aria-label={ "Select " (short_id(&message.id)) };
             div {
-                a href={ "/messages/" (message.id) } { (text(&message.topic, 200)) } " "
-                span.tag.bad[message.state == "dead"] { (text(&message.state, 40)) } " "
-                @if let Some(reason) = &message.reason { b { (text(reason, 100)) } " " }
-                span.hint {
-                    @if let Some(key) = &message.key { "key " (text(key, 100)) ", " }
-                    "attempts: " (message.attempts) ", published " (moment(message.created_at_ms))
-                }
-                @if let Some(error) = &message.last_error { div.error { (text(error, 300)) } }
-            }
-        }
-    }
-}
-
-/// Actions on all matching messages, not only those on the screen. They are folded, so that nobody presses one by
-/// mistake.
-fn filter_actions(query: &ListQuery) -> Markup {
-    let is_given = query.topic.is_some() || query.reason.is_some();
-    html! {
-        details {
-            summary { "Act on all messages that match the filter" }
-            p.hint {
-                "Redrive delivers dead letters again. Retry now does not wait for the next attempt of pending messages. Discard gives up pending and held messages. "
-                "The filter's topic and reason count, its state does not. "
-                @if !is_given { "The filter has neither, so this acts on every topic." }
-            }
-            form method="post" {
-                input type="hidden" name="back" value=(query.link(None));
-                input type="hidden" name="topic" value=(query.topic.as_deref().unwrap_or_default());
-                input type="hidden" name="reason" value=(query.reason.as_deref().unwrap_or_default());
-                input type="hidden" name="all" value="true";
-                (buttons())
-            }
-        }
-    }
-}
-
-pub async fn show(
-    State(admin): State<Admin>,
-    id: Result<Path<String>, PathRejection>,
-    notice: Result<Query<Notice>, QueryRejection>,
-) -> Result<Html<String>, ProblemPage> {
-    let (Path(id), Query(notice)) = (id?, notice?);
-    let message = admin.store.show(parse_id(&id)?).await?;
-    let message = message.ok_or_else(|| Problem::NotFound(format!("there is no message {id}")))?;
-    Ok(page("Message · outboxd", notice.text(), story(&message)))
-}
-
-fn story(message: &MessageDetail) -> Markup {
-    let summary = &message.summary;
-    let optional = |name: &str, value: &Option<String>| {
-        html! { @if let Some(value) = value { dt { (name) } dd { (text(value, 8 << 10)) } } }
-    };
-    let when = |name: &str, at: Option<i64>| html! { @if let Some(at) = at { dt { (name) } dd { (moment(at)) } } };
-    html! {
-        h1 { "Message of " (text(&summary.topic, 200)) }
-        form.actions method="post" {
-            input type="hidden" name="id" value=(summary.id);
-            input type="hidden" name="back" value={ "/messages/" (summary.id) };
-            @match summary.state.as_str() {
-                "dead" => button formaction="/do/messages/redrive" { "Redrive" },
-                "delivered" => {},
-                state => {
-                    @if state == "pending" { button formaction="/do/messages/retry-now" { "Retry now" } " " }
-                    button.harsh formaction="/do/messages/discard" { "Discard" }
-                },
-            }
-        }
-        dl.facts {
-            dt { "id" } dd { code { (text(&summary.id, 100)) } }
-            dt { "state" } dd { span.tag.bad[summary.state == "dead"] { (text(&summary.state, 40)) } }
-            (optional("reason", &summary.reason))
-            @if let Some(error) = &summary.last_error { dt { "error" } dd.error { (text(error, 8 << 10)) } }
-            (optional("key", &summary.key))
-            (optional("dedup key", &message.dedup_key))
-            dt { "attempts" } dd { (summary.attempts) }
-            @if summary.lapses > 0 { dt { "lost leases" } dd { (summary.lapses) " (its relay ended or hung during an attempt)" } }
-            (when("published", Some(summary.created_at_ms)))
-            @if summary.state == "pending" { (when("due", Some(summary.available_at_ms))) }
-            @if summary.state == "processing" { (when("lease ends", Some(summary.available_at_ms))) }
-            (when("expires", summary.expires_at_ms))
-            (when("delivered", summary.delivered_at_ms))
-            (when("died", summary.dead_at_ms))
-        }
-        h2 { "Attempts" }
-        @if message.history.is_empty() { p { "No attempt yet." } }
-        ol.log { @for entry in &message.history { li { (attempt(entry)) } } }
-        h2 { "Payload" }
-        @match &message.payload {
-            Some(payload) => pre tabindex="0" aria-label="Payload" { (text(payload, 64 << 10)) },
-            None => p { "The payload is too large to show: " (message.payload_bytes) " bytes." },
-        }
-        @if message.headers.as_object().is_some_and(|headers| !headers.is_empty()) {
-            h2 { "Headers" }
-            dl.facts {
-                @for (name, value) in message.headers.as_object().into_iter().flatten() {
-                    dt { (text(name, 200)) }
-                    dd { (text(value.as_str().unwrap_or(&value.to_string()), 2000)) }
+                a.title href={ "/messages/" (message.id) } { (text(&message.topic, 200)) " " code { (short_id(&message.id)) } }
+                " " (state(&message.state)) " "
+                span.hint { (fate(message)) @if let Some(key) = &message.key { " · key " (text(key, 100)) } }
+                p.clip { code.hint { (text(payload_start, 200)) } }
+                @if let Some(error) = &message.last_error {
+                    p.error.clip { (text(message.reason.as_deref().unwrap_or("error"), 100)) ": " (text(error, 300)) }
                 }
             }
+            div.side { (moment(message.delivered_at_ms.or(message.dead_at_ms).unwrap_or(message.created_at_ms))) }
         }
-    }
-}
-
-fn attempt(entry: &HistoryEntry) -> Markup {
-    html! {
-        b { "Attempt " (entry.attempt) } " " (moment(entry.at_ms)) ": " (text(&entry.result, 40)) ", took " (span(entry.took_ms))
-        @if let Some(reason) = &entry.reason { ", " b { (text(reason, 100)) } }
-        @if let Some(status) = entry.http_status { ", the target answered " (status) }
-        @if let Some(digest) = &entry.digest { ", plugin " code { (text(&digest.chars().take(12).collect::<String>(), 50)) } }
-        @if let Some(error) = &entry.error { div.error { (text(error, 2000)) } }
-        @if let Some(response) = &entry.response { div.hint { "answer: " (text(response, 2000)) } }
     }
 }

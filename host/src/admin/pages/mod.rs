@@ -1,54 +1,48 @@
-//! The page for people, rendered on the server. It works without scripts; the only one refreshes the numbers. Templates
-//! escape every text. Forms are answered with a redirect, so that a reload of the page does not repeat an action.
+//! The page for people, rendered on the server. It works without scripts; the only one refreshes the numbers and saves
+//! some clicks. Templates escape every text. Forms are answered with a redirect, so that a reload of the page does not
+//! repeat an action.
 
 mod brokers;
+mod changes;
+mod chart;
+mod confirm;
+mod failures;
 mod forms;
+mod frame;
 mod keys;
 mod layout;
+mod message;
 mod messages;
+mod notice;
 mod overview;
+mod plugins;
+mod topic_table;
+mod trial;
+mod verdict;
 
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;
-use axum::response::{IntoResponse, Response};
+use axum::middleware::from_fn_with_state;
 use axum::routing::{get, post};
-use maud::html;
 
-use super::Admin;
-use super::error::Problem;
-use layout::page;
+use super::{Admin, RelayInfo};
 
-pub fn router() -> Router<Admin> {
+pub fn router(relay: RelayInfo) -> Router<Admin> {
     let file = |kind: &'static str, text: &'static str| get(move || async move { ([(CONTENT_TYPE, kind)], text) });
     Router::new()
         .route("/", get(overview::show))
-        .route("/messages", get(messages::list))
-        .route("/messages/{id}", get(messages::show))
+        .route("/failures", get(failures::show))
+        .route("/messages", get(messages::show))
+        .route("/messages/{id}", get(message::show))
         .route("/keys", get(keys::show))
+        .route("/changes", get(changes::show))
+        .route("/try", get(trial::show).post(trial::run))
+        .route("/confirm/{action}", get(confirm::show))
         .route("/do/messages/{action}", post(forms::act))
         .route("/do/topics/{action}", post(forms::act_on_topic))
         .route("/do/keys/{action}", post(forms::act_on_key))
+        .route_layer(from_fn_with_state(relay, frame::around))
         .route("/assets/style.css", file("text/css; charset=utf-8", include_str!("../assets/style.css")))
         .route("/assets/page.js", file("text/javascript; charset=utf-8", include_str!("../assets/page.js")))
         .route("/assets/icon.svg", file("image/svg+xml", include_str!("../assets/icon.svg")))
-}
-
-/// Shows a [`Problem`] as a page.
-struct ProblemPage(Problem);
-
-impl<E: Into<Problem>> From<E> for ProblemPage {
-    fn from(error: E) -> Self {
-        ProblemPage(error.into())
-    }
-}
-
-impl IntoResponse for ProblemPage {
-    fn into_response(self) -> Response {
-        let body = html! {
-            h1 { "That did not work" }
-            p { (self.0.text()) }
-            p { a href="/" { "Back to the overview" } }
-        };
-        (self.0.status(), page("outboxd", None, body)).into_response()
-    }
 }

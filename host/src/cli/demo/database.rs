@@ -206,6 +206,7 @@ impl Database {
                 let table = &self.table;
                 let drop = AssertSqlSafe(format!(
                     "drop table if exists {table}, {table}_control, {table}_keys, {table}_versions, {table}_orders;
+                     drop table if exists {table}_interventions, {table}_tallies;
                      drop view if exists {table}_readable;
                      drop procedure if exists {table}_publish;
                      drop procedure if exists {table}_publish_with"

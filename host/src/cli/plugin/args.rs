@@ -2,20 +2,16 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
+use crate::cli::filters::Filters;
 use crate::cli::options::name_and_value;
+use crate::operator::terms::IdPart;
 use crate::plugin::egress::HostPattern;
 
 #[derive(Debug, Subcommand)]
 pub enum PluginCommand {
     /// List the plugins of a running relay, with their state, permissions and errors
-    List {
-        /// Admin address of the relay [default: 127.0.0.1:8787]
-        #[arg(long, value_name = "ADDR", env = "OUTBOXD_ADMIN", hide_env_values = true)]
-        admin: Option<String>,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
+    #[command(visible_alias = "ls")]
+    List(ListArgs),
     /// Create a plugin project in a new folder, ready to build
     New {
         /// Name of the plugin, its folder and its topic: lower-case letters, digits and "-"
@@ -48,6 +44,47 @@ pub enum PluginCommand {
     },
     /// Deliver one message with a component, without a database. Its requests are really sent
     Invoke(InvokeArgs),
+    /// Hand dead letters to a component and print what would become of each. The outbox is not changed
+    Try(Box<TryArgs>),
+}
+
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    /// Admin address of the relay [default: 127.0.0.1:8787]
+    #[arg(long, value_name = "ADDR", env = "OUTBOXD_ADMIN", hide_env_values = true)]
+    pub admin: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct TryArgs {
+    /// Component to try, or the manifest of a built-in one
+    pub file: PathBuf,
+    /// Ids of the messages [default: the dead letters of the plugin's topics]
+    #[arg(value_name = "ID", conflicts_with_all = ["filters", "dead"])]
+    pub ids: Vec<IdPart>,
+    /// Try dead letters: short for --state dead
+    #[arg(long, conflicts_with = "state")]
+    pub dead: bool,
+    /// Try at most this many messages, the newest ones
+    #[arg(long, short = 'n', value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
+    pub limit: u32,
+    /// Answer every request with this status [default: the recorded answer for the recorded request, else 200]
+    #[arg(long, value_name = "STATUS", conflicts_with = "live", value_parser = clap::value_parser!(u16).range(200..600))]
+    pub answer: Option<u16>,
+    /// Send the requests to the real targets, one message at a time
+    #[arg(long)]
+    pub live: bool,
+    /// Do not ask before each message of --live
+    #[arg(long, short, requires = "live")]
+    pub yes: bool,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub filters: Filters,
 }
 
 #[derive(Debug, Args)]

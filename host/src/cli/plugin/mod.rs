@@ -8,11 +8,12 @@ mod list;
 mod new;
 mod templates;
 mod test;
+mod trial;
 
 use std::path::Path;
 
 use anyhow::anyhow;
-pub use args::PluginCommand;
+pub use args::{ListArgs, PluginCommand};
 
 use super::options::Global;
 use super::settings::{self, WrongSettings};
@@ -27,7 +28,8 @@ pub async fn plugin(global: &Global, command: PluginCommand) -> anyhow::Result<(
         PluginCommand::Check { file, json } => check::check(global, &file, json).await,
         PluginCommand::Test { path } => test::test(global, &path).await,
         PluginCommand::Invoke(args) => invoke::invoke(global, args).await,
-        PluginCommand::List { admin, json } => list::list(global, admin, json).await,
+        PluginCommand::Try(args) => trial::trial(global, *args).await,
+        PluginCommand::List(ListArgs { admin, json }) => list::list(global, admin, json).await,
     }
 }
 

@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use outboxd_core::{Claim, Outcome, Target};
+use outboxd_core::{Claim, Clues, Outcome, Target};
 
 use super::call::CallEgress;
 use super::error::EgressError;
+use super::exchanges::{BrokerSend, Exchanges};
 use super::origin::{self, Asked, Culprit};
+use super::script::Script;
 use crate::plugin::secrets::Redactor;
 
 impl CallEgress {
@@ -95,8 +97,27 @@ impl CallEgress {
         }
     }
 
+    /// The last request of a call that has failed.
+    pub(crate) fn clues(&self, outcome: &Outcome) -> Option<Box<Clues>> {
+        match outcome {
+            Outcome::Success => None,
+            _ => self.last_response.clues(&self.redactor, self.refusal.lock().is_some()),
+        }
+    }
+
     /// The status and the start of the last answer, secrets struck out.
     pub(crate) fn last_response(&self) -> (Option<u16>, Option<String>) {
         self.last_response.shown(&self.redactor)
+    }
+}
+
+impl Script {
+    /// The messages that a call has sent to brokers that confirm all.
+    pub(crate) fn confirmed(&self) -> Vec<BrokerSend> {
+        let exchanges = Exchanges::default();
+        for (broker, message) in self.brokers.sent() {
+            exchanges.list_send(&broker, &message, &Ok(()), Duration::ZERO);
+        }
+        exchanges.take_sends()
     }
 }

@@ -76,6 +76,7 @@ impl CallEgress {
     /// Admits a request by its URL, its headers, the grant and the budget; the network is not asked. Secrets are filled
     /// in last.
     pub(crate) fn admit(&self, method: Method, url: Url, headers: HeaderMap) -> Result<Ticket, EgressError> {
+        self.last_response.ask(&method, &url.written);
         let listed = self.gateway.exchanges.as_ref().map(|exchanges| exchanges.begin(&method, &url.written));
         match self.try_admit(method, url, headers) {
             Ok((destination, request, under_way)) => Ok(Ticket { destination, request, under_way, listed }),

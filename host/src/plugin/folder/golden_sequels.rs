@@ -12,8 +12,12 @@ use crate::handler::{CallControl, CheckpointError, Checkpoints};
 
 /// A call without an outbox that finds `saved` as its first checkpoint.
 pub(crate) fn resumed_at(saved: Option<Vec<u8>>) -> CallControl {
-    let given = Given(saved.and_then(|bytes| Checkpoint::after(None, bytes)));
-    CallControl { checkpoints: Some(Arc::new(given)), ..CallControl::default() }
+    resumed_from(saved.and_then(|bytes| Checkpoint::after(None, bytes)))
+}
+
+/// A call without an outbox that finds a real message's checkpoint.
+pub(crate) fn resumed_from(checkpoint: Option<Checkpoint>) -> CallControl {
+    CallControl { checkpoints: Some(Arc::new(Given(checkpoint))), ..CallControl::default() }
 }
 
 struct Given(Option<Checkpoint>);

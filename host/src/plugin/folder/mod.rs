@@ -18,7 +18,7 @@ mod validator;
 mod watch;
 
 pub use golden::{Golden, read_goldens};
-pub(crate) use golden_sequels::resumed_at;
+pub(crate) use golden_sequels::resumed_from;
 pub(crate) use loader::Loader;
 pub use look::is_plugin;
 pub(crate) use look::read_one;

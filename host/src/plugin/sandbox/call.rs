@@ -26,6 +26,7 @@ pub(crate) struct Report {
     pub(crate) verdict: Verdict,
     pub(crate) http_status: Option<u16>,
     pub(crate) response_excerpt: Option<String>,
+    pub(crate) clues: Option<Box<outboxd_core::Clues>>,
     pub(crate) pause_key: Option<Duration>,
     pub(crate) target: Target,
     pub(crate) retry_after: Option<Duration>,
@@ -189,6 +190,7 @@ fn report(
     Report {
         published: if verdict.outcome == Outcome::Success { sequels.drafts } else { Vec::new() },
         saved: sequels.checkpoint.map(|checkpoint| checkpoint.bytes),
+        clues: state.egress.clues(&verdict.outcome),
         verdict,
         http_status,
         response_excerpt,

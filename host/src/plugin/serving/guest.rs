@@ -39,6 +39,7 @@ impl Guest {
                     digest,
                     http_status: report.http_status,
                     response_excerpt: report.response_excerpt,
+                    clues: report.clues,
                     pause_key: report.pause_key,
                     target: report.target,
                     retry_after: report.retry_after,

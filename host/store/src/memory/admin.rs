@@ -219,7 +219,7 @@ impl OutboxAdmin for MemoryStore {
     }
 }
 
-fn is_discarded(row: &Row) -> bool {
+pub(super) fn is_discarded(row: &Row) -> bool {
     row.reason.as_deref() == Some(Reason::Discarded.as_str())
 }
 
@@ -249,7 +249,7 @@ fn change(
     changed.collect()
 }
 
-fn summary(id: MessageId, row: &Row) -> MessageSummary {
+pub(super) fn summary(id: MessageId, row: &Row) -> MessageSummary {
     MessageSummary {
         id: id.to_string(),
         topic: row.topic.clone(),

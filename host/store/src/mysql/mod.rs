@@ -11,6 +11,7 @@ mod doctor;
 mod literal;
 mod migrate;
 mod outbox;
+mod records;
 mod sample;
 mod sequels;
 mod session;
@@ -28,6 +29,7 @@ crate::table::statements! {
     keys depth skip_key resume_key ordered_topics unorder unorder_keys spaced
     summary list show span stats choose redrive discard retry_now finished purge pause resume oldest_snapshot
     publish_copy publish_draft save saved may_insert
+    sift scope matches listed checkpoint take_back keep interventions add_tallies tallies
     versions applied record lock_migrations
     doctor_server doctor_rights doctor_indexes
 }

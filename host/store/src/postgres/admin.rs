@@ -225,7 +225,7 @@ impl OutboxAdmin for Postgres {
     }
 }
 
-type Query = sqlx::query::Query<'static, sqlx::Postgres, sqlx::postgres::PgArguments>;
+pub(super) type Query = sqlx::query::Query<'static, sqlx::Postgres, sqlx::postgres::PgArguments>;
 
 impl Postgres {
     /// Runs the statement that takes ids, or the one that takes topic and reason.
@@ -250,7 +250,7 @@ impl Postgres {
     }
 
     /// Runs one statement for a person and answers how many rows it changed.
-    async fn change(&self, query: impl FnOnce() -> Query + Send + 'static) -> Result<u64, StoreError> {
+    pub(super) async fn change(&self, query: impl FnOnce() -> Query + Send + 'static) -> Result<u64, StoreError> {
         let prepared = self.prepared;
         self.people
             .run(move |connection| {
@@ -260,6 +260,6 @@ impl Postgres {
     }
 }
 
-fn uuids(ids: &[MessageId]) -> Vec<Uuid> {
+pub(super) fn uuids(ids: &[MessageId]) -> Vec<Uuid> {
     ids.iter().map(|id| id.0).collect()
 }

@@ -18,7 +18,11 @@ const MIGRATIONS: &[Migration] = &[
     Migration { version: 2, works_with: 1, text: include_str!("../../../../migrations/postgres/0002_keys.sql") },
     Migration { version: 3, works_with: 1, text: include_str!("../../../../migrations/postgres/0003_key_limits.sql") },
     Migration { version: 4, works_with: 1, text: include_str!("../../../../migrations/postgres/0004_producers.sql") },
-    Migration { version: 5, works_with: 1, text: include_str!("../../../../migrations/postgres/0005_checkpoints.sql") },
+    Migration {
+        version: 5,
+        works_with: 1,
+        text: include_str!("../../../../migrations/postgres/0005_checkpoints_and_records.sql"),
+    },
 ];
 
 /// Functions that work with every version of the schema and with relays of any version. Older ones are replaced without

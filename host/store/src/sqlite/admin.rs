@@ -224,7 +224,7 @@ impl OutboxAdmin for Sqlite {
     }
 }
 
-type Query = sqlx::query::Query<'static, sqlx::Sqlite, sqlx::sqlite::SqliteArguments>;
+pub(super) type Query = sqlx::query::Query<'static, sqlx::Sqlite, sqlx::sqlite::SqliteArguments>;
 
 impl Sqlite {
     /// Runs the statement that takes ids, or the one that takes topic and reason.
@@ -249,13 +249,13 @@ impl Sqlite {
     }
 
     /// Runs one statement for a person and answers how many rows it changed.
-    async fn change(&self, query: impl FnOnce() -> Query + Send + 'static) -> Result<u64, StoreError> {
+    pub(super) async fn change(&self, query: impl FnOnce() -> Query + Send + 'static) -> Result<u64, StoreError> {
         self.write(move |connection| Box::pin(async move { Ok(query().execute(connection).await?.rows_affected()) }))
             .await
     }
 }
 
 /// The ids as the statements' `json_each` reads them.
-fn json(ids: &[MessageId]) -> String {
+pub(super) fn json(ids: &[MessageId]) -> String {
     serde_json::json!(ids.iter().map(MessageId::to_string).collect::<Vec<_>>()).to_string()
 }

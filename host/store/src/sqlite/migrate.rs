@@ -16,7 +16,11 @@ const MIGRATIONS: &[Migration] = &[
     Migration { version: 2, works_with: 1, text: include_str!("../../../../migrations/sqlite/0002_keys.sql") },
     Migration { version: 3, works_with: 1, text: include_str!("../../../../migrations/sqlite/0003_key_limits.sql") },
     Migration { version: 4, works_with: 1, text: include_str!("../../../../migrations/sqlite/0004_producers.sql") },
-    Migration { version: 5, works_with: 1, text: include_str!("../../../../migrations/sqlite/0005_checkpoints.sql") },
+    Migration {
+        version: 5,
+        works_with: 1,
+        text: include_str!("../../../../migrations/sqlite/0005_checkpoints_and_records.sql"),
+    },
 ];
 
 /// The oldest safe library: in earlier versions two connections that reset the WAL at once could lose a commit.

@@ -1,0 +1,73 @@
+//! Options that choose messages, for every command that lists, tries or changes some.
+
+use clap::Args;
+use outboxd_core::MessageId;
+use outboxd_store::OutboxAdmin;
+
+use crate::operator::find;
+use crate::operator::terms::{IdPart, Terms};
+
+const HEADING: &str = "Filters (repeat one for several values)";
+
+#[derive(Clone, Debug, Args)]
+#[group(id = "filters")]
+pub struct Filters {
+    /// Only messages in this state: pending, processing, held, delivered or dead
+    #[arg(long, help_heading = HEADING)]
+    pub state: Vec<String>,
+    /// Only messages of this topic
+    #[arg(long, help_heading = HEADING)]
+    pub topic: Vec<String>,
+    /// Only messages with this key
+    #[arg(long, help_heading = HEADING)]
+    key: Vec<String>,
+    /// Only messages with this header
+    #[arg(long, value_name = "NAME=VALUE", help_heading = HEADING)]
+    header: Vec<String>,
+    /// Only messages with this text in their payload, key, headers or error
+    #[arg(long, alias = "search", help_heading = HEADING)]
+    text: Option<String>,
+    /// Only messages whose id starts or ends with these 8 digits or more
+    #[arg(long, help_heading = HEADING)]
+    id: Option<String>,
+    /// Only messages that failed for this reason, for example retry or cancelled
+    #[arg(long, help_heading = HEADING)]
+    reason: Vec<String>,
+    /// Only messages with this cause, as "outboxd failures" shows it
+    #[arg(long, help_heading = HEADING)]
+    cause: Vec<String>,
+    /// Only messages that ended since then, or wait and were published since then: 2h, or in UTC 02:14 or
+    /// 2026-11-30T02:14
+    #[arg(long, value_name = "TIME", help_heading = HEADING)]
+    since: Option<String>,
+    /// The same, before this time
+    #[arg(long, value_name = "TIME", help_heading = HEADING)]
+    until: Option<String>,
+}
+
+impl Filters {
+    pub fn terms(&self) -> Terms {
+        let values: [(&str, &[String]); 10] = [
+            ("text", self.text.as_slice()),
+            ("id", self.id.as_slice()),
+            ("state", &self.state),
+            ("topic", &self.topic),
+            ("key", &self.key),
+            ("header", &self.header),
+            ("reason", &self.reason),
+            ("cause", &self.cause),
+            ("since", self.since.as_slice()),
+            ("until", self.until.as_slice()),
+        ];
+        values.into_iter().flat_map(|(name, values)| values.iter().map(move |value| (name, value))).collect()
+    }
+}
+
+/// Finds the one message of each id, which may be short.
+pub async fn whole_ids(store: &dyn OutboxAdmin, parts: &[IdPart]) -> anyhow::Result<Vec<MessageId>> {
+    let mut ids = Vec::new();
+    for part in parts {
+        ids.push(find::one(store, part).await??);
+    }
+    Ok(ids)
+}

@@ -1,0 +1,59 @@
+//! `outboxd messages record`: writes a golden message from a real one.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, anyhow};
+use clap::Args;
+use outboxd_core::one_line;
+
+use super::options::Global;
+use super::outbox::connect;
+use super::output;
+use crate::operator::find;
+use crate::operator::recording::{Recording, Strike};
+use crate::operator::terms::IdPart;
+
+#[derive(Debug, Args)]
+pub struct RecordArgs {
+    /// Id of the message, or its first or last 8 digits
+    id: IdPart,
+    /// New file to write, for example orders.tests/no-total.json [default: standard output]
+    #[arg(long, short, value_name = "FILE")]
+    output: Option<PathBuf>,
+    /// Outcome that the plugin must come to. For a success the target accepts the message; else it answers as it did
+    #[arg(long, value_name = "OUTCOME", default_value = "success", value_parser = ["success", "retry", "cancel", "fault"])]
+    expect: String,
+    /// Strike out mail addresses, and fields and headers whose names tell of secrets or of a person
+    #[arg(long)]
+    redact: bool,
+    /// Strike out the fields and headers of these names, at any depth; "key" is also the message's key
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
+    strike: Vec<String>,
+}
+
+pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
+    let store = connect(global).await?.admin;
+    let id = find::one(&*store, &args.id).await??;
+    let recording = Recording::load(&*store, id).await?.with_context(|| format!("there is no message {id}"))?;
+    let strike = Strike { fields: args.strike, usual: args.redact };
+    let (golden, struck) =
+        recording.golden(&args.expect, &strike).map_err(|why| anyhow!("cannot record message {id}: {why}"))?;
+    match &args.output {
+        None => output::json(&golden)?,
+        Some(file) => {
+            let folder = file.parent().map_or(Ok(()), fs::create_dir_all);
+            let written = folder.and_then(|()| File::create_new(file)?.write_all(format!("{golden:#}\n").as_bytes()));
+            written.with_context(|| format!("cannot write the new file {file:?}"))?;
+            output::line(format!("wrote {}; \"outboxd plugin test\" plays it", file.display()));
+        }
+    }
+    let names = if struck.is_empty() {
+        "nothing (see --redact and --strike)".into()
+    } else {
+        Vec::from_iter(struck).join(", ")
+    };
+    output::note(&format!("struck out: {}; read the rest before you share it", one_line(&names, 1000)));
+    Ok(())
+}

@@ -1,0 +1,73 @@
+//! Curves of deliveries, failures and waits, from the tallies of a period.
+
+use std::collections::BTreeMap;
+
+use outboxd_store::{Period, Tallies, Tally};
+use serde::Serialize;
+
+/// A number for each slot, the oldest first.
+#[derive(Clone, Debug, Serialize)]
+pub struct Curves {
+    pub delivered: Vec<i64>,
+    /// Attempts that did not deliver.
+    pub failed: Vec<i64>,
+    /// The longest wait of a due message.
+    pub waited_ms: Vec<i64>,
+}
+
+impl Curves {
+    fn add(&mut self, index: usize, tally: &Tally) {
+        self.delivered[index] += tally.delivered;
+        self.failed[index] += tally.failed;
+        self.waited_ms[index] = self.waited_ms[index].max(tally.waited_ms);
+    }
+}
+
+/// The attempts of a period. The names are those of the JSON.
+#[derive(Clone, Debug, Serialize)]
+pub struct Activity {
+    /// The start of the first slot. Milliseconds since the epoch.
+    pub since_ms: i64,
+    pub slot_ms: i64,
+    /// The numbers are those of all relays, from the database.
+    pub is_of_fleet: bool,
+    /// The oldest slots lack numbers, since there are too many topics and causes.
+    pub is_cut: bool,
+    pub total: Curves,
+    pub topics: BTreeMap<String, Curves>,
+    /// Failed attempts by cause.
+    pub causes: BTreeMap<String, Vec<i64>>,
+}
+
+impl Activity {
+    /// Adds up the tallies of `topics`, or all if none is named.
+    pub fn new(tallies: &Tallies, period: Period, topics: &[String], is_of_fleet: bool) -> Activity {
+        let (first, zeros) = (tallies.slot_now + 1 - period.slots(), vec![0; period.slots() as usize]);
+        let flat = || Curves { delivered: zeros.clone(), failed: zeros.clone(), waited_ms: zeros.clone() };
+        let mut activity = Activity {
+            since_ms: first * period.slot_ms(),
+            slot_ms: period.slot_ms(),
+            is_of_fleet,
+            is_cut: tallies.is_cut(),
+            total: flat(),
+            topics: BTreeMap::new(),
+            causes: BTreeMap::new(),
+        };
+        for (slot, tally) in tallies.rows.iter().filter(|(_, tally)| topics.is_empty() || topics.contains(&tally.topic))
+        {
+            // A slot lies ahead if the database's clock was set back.
+            let Some(index) = usize::try_from(slot - first).ok().filter(|index| *index < zeros.len()) else { continue };
+            activity.total.add(index, tally);
+            activity.topics.entry(tally.topic.clone()).or_insert_with(flat).add(index, tally);
+            if tally.failed > 0 {
+                activity.causes.entry(tally.cause.clone()).or_insert_with(|| zeros.clone())[index] += tally.failed;
+            }
+        }
+        activity
+    }
+
+    /// The start of a slot. Milliseconds since the epoch.
+    pub fn start_ms(&self, index: usize) -> i64 {
+        self.since_ms + index as i64 * self.slot_ms
+    }
+}

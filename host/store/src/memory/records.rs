@@ -1,0 +1,113 @@
+use async_trait::async_trait;
+use outboxd_core::{Checkpoint, MessageId, State};
+
+use super::admin::{is_discarded, summary};
+use super::{MemoryStore, Row};
+use crate::record_rows::sifted;
+use crate::{
+    Extent, HistoryEntry, Intervention, Listed, MessageDetail, OutboxAdmin, OutboxRecords, Period, Search, Sifted,
+    StoreError, Tallies, Tally,
+};
+
+#[async_trait]
+impl OutboxRecords for MemoryStore {
+    async fn sift(&self, search: &Search, window: u32, limit: u32) -> Result<Sifted, StoreError> {
+        let table = self.table();
+        let scope = table.rows.iter().rev().filter(|(id, row)| {
+            let time = row.delivered_at.or(row.dead_at).unwrap_or(row.created_at);
+            search.ids.contains(&id.0)
+                && (search.is_wide() || search.takes(row.state) && search.time_ms.contains(&time))
+        });
+        let rows = scope.zip(1..).map(|((id, row), place)| (id.0, place, matches(search, *id, row)));
+        Ok(sifted(rows.filter(|(_, place, matches)| *matches || *place >= i64::from(window)), window, limit))
+    }
+
+    async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError> {
+        let table = self.table();
+        let listed = ids.iter().filter_map(|id| {
+            let row = table.rows.get(id)?;
+            let mut summary = summary(*id, row);
+            summary.last_error =
+                summary.last_error.map(|error| error.chars().take(extent.error_chars as usize).collect());
+            let last = row.history.last().map(|last| HistoryEntry { error: None, response: None, ..last.clone() });
+            let payload_start =
+                String::from_utf8_lossy(&row.payload).chars().take(extent.payload_chars as usize).collect();
+            Some(Listed { summary, last, payload_start })
+        });
+        let mut listed: Vec<Listed> = listed.collect();
+        listed.sort_by(|a, b| b.summary.id.cmp(&a.summary.id));
+        Ok(listed)
+    }
+
+    async fn whole(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
+        let (shown, table) = (self.show(id).await?, self.table());
+        let row = table.rows.get(&id).filter(|row| row.payload.len() as u64 <= self.payload_max);
+        let payload = row.map(|row| String::from_utf8_lossy(&row.payload).into_owned());
+        Ok(shown.map(|shown| MessageDetail { payload, ..shown }))
+    }
+
+    async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, StoreError> {
+        Ok(self.table().rows.get(&id).and_then(|row| row.checkpoint.clone()))
+    }
+
+    async fn take_back(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        let table = &mut *self.table();
+        let (now, mut count) = (table.now(), 0);
+        for id in ids {
+            let Some(row) = table.rows.get_mut(id) else { continue };
+            let is_head = table.keys.values().any(|key| key.head == Some(*id));
+            let is_free = row.key.is_none() || row.available_at > now + 1000 && !is_head;
+            if row.state == State::Pending && row.attempts == 0 && row.reason.is_some() && is_free {
+                (row.state, row.dead_at) = (State::Dead, Some(now));
+                count += 1;
+            }
+        }
+        Ok(count)
+    }
+
+    async fn keep(&self, intervention: &Intervention) -> Result<(), StoreError> {
+        let mut table = self.table();
+        let at_ms = table.now();
+        match table.interventions.iter_mut().find(|kept| kept.id == intervention.id) {
+            Some(kept) => kept.changed = intervention.changed,
+            None => table.interventions.push(Intervention { at_ms, ..intervention.clone() }),
+        }
+        Ok(())
+    }
+
+    async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, StoreError> {
+        Ok(self.table().interventions.iter().rev().take(limit as usize).cloned().collect())
+    }
+
+    async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
+        let mut table = self.table();
+        let now = table.now();
+        table.tallies.add(now, tallies);
+        Ok(())
+    }
+
+    async fn tallies(&self, period: Period) -> Result<Tallies, StoreError> {
+        let table = self.table();
+        Ok(table.tallies.read(table.now(), period))
+    }
+}
+
+fn matches(search: &Search, id: MessageId, row: &Row) -> bool {
+    fn among(list: &[impl AsRef<str>], value: Option<&String>) -> bool {
+        list.is_empty() || value.is_some_and(|value| list.iter().any(|listed| listed.as_ref() == value))
+    }
+    let holds = |text: &String| {
+        let payload = String::from_utf8_lossy(&row.payload).into_owned();
+        let always = [id.to_string(), serde_json::json!(row.headers).to_string(), payload];
+        let mut parts = always.iter().chain([&row.key, &row.dedup_key, &row.last_error].into_iter().flatten());
+        parts.any(|part| part.to_ascii_lowercase().contains(&text.to_ascii_lowercase()))
+    };
+    search.takes(row.state)
+        && among(&search.topics, Some(&row.topic))
+        && among(&search.keys, row.key.as_ref())
+        && among(&search.reason_words(), row.reason.as_ref())
+        && search.headers.iter().all(|(name, value)| row.headers.get(name) == Some(value))
+        && search.id_end.as_ref().is_none_or(|end| id.to_string().ends_with(end))
+        && (!search.failed || (row.state == State::Dead || row.reason.is_some()) && !is_discarded(row))
+        && search.text.as_ref().is_none_or(holds)
+}

@@ -1,0 +1,19 @@
+-- Examines the newest messages of a scope. Returns id, place and "matches" for the matches, for the window's last row
+-- and for the one behind it: ?1 window, ?2 one more, ?3 most rows, ?4 index, ?5 scope.sql, ?6 and ?7 least and greatest id,
+-- ?8 matches.sql.
+select p.id, cast(p.place as signed), (?8) is true
+from (
+    select w.id, row_number() over (order by w.id desc) as place
+    from (
+        select s.id
+        from {table} as s force index (?4)
+        where s.id between ?6 and ?7
+            and (?5)
+        order by s.id desc
+        limit ?2
+    ) as w
+) as p
+straight_join {table} as m force index (primary) on m.id = p.id
+where p.place >= ?1 or (?8)
+order by p.place
+limit ?3

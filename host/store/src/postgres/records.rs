@@ -1,0 +1,81 @@
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use outboxd_core::{Checkpoint, MessageId};
+use sqlx::postgres::PgRow;
+use sqlx::{AssertSqlSafe, FromRow};
+
+use super::Postgres;
+use super::admin::{Query, uuids};
+use crate::record_rows::{self, InterventionRow, ListedRow};
+use crate::row::DetailRow;
+use crate::tallies::TALLIES_MAX;
+use crate::{
+    Extent, Intervention, Listed, MessageDetail, OutboxRecords, Period, Search, Sifted, StoreError, Tallies, Tally,
+};
+
+#[async_trait]
+impl OutboxRecords for Postgres {
+    async fn sift(&self, search: &Search, window: u32, limit: u32) -> Result<Sifted, StoreError> {
+        let query = query(&self.sql.sift).bind(i64::from(window)).bind(i64::from(limit)).bind(search.is_wide());
+        let query = query.bind(search.state_words()).bind(search.ids.start()).bind(search.ids.end());
+        let time_ms = Some(&search.time_ms).filter(|time_ms| **time_ms != Search::ALWAYS);
+        let query = query.bind(time_ms.map(|time_ms| time_ms.start)).bind(search.time_ms.end);
+        let query = query.bind(&search.topics).bind(&search.keys).bind(search.reason_words());
+        let query = query.bind(search.headers_json()).bind(&search.text).bind(&search.id_end).bind(search.failed);
+        Ok(record_rows::sifted(self.rows(query).await?, window, limit))
+    }
+
+    async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError> {
+        let query = query(&self.sql.listed).bind(uuids(ids)).bind(extent.error_chars).bind(extent.payload_chars);
+        Ok(self.rows::<ListedRow>(query).await?.into_iter().map(Listed::from).collect())
+    }
+
+    async fn whole(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
+        let query = query(&self.sql.show).bind(id.0).bind(self.payload_max);
+        Ok(self.rows::<DetailRow>(query).await?.pop().map(MessageDetail::from))
+    }
+
+    async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, StoreError> {
+        record_rows::checkpoint(self.rows(query(&self.sql.checkpoint).bind(id.0)).await)
+    }
+
+    async fn take_back(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        let query = query(&self.sql.take_back).bind(uuids(ids));
+        self.change(|| query).await.inspect(|count| self.made_dead(*count))
+    }
+
+    async fn keep(&self, kept: &Intervention) -> Result<(), StoreError> {
+        let texts = [&kept.id, &kept.who, &kept.via, &kept.action, &kept.what];
+        let query = texts.into_iter().fold(query(&self.sql.keep), Query::bind).bind(kept.changed);
+        self.change(|| query).await.map(drop)
+    }
+
+    async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, StoreError> {
+        let rows = self.rows::<InterventionRow>(query(&self.sql.interventions).bind(i64::from(limit))).await?;
+        Ok(rows.into_iter().map(Intervention::from).collect())
+    }
+
+    async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
+        let query = query(&self.sql.add_tallies).bind(Period::ALL.map(Period::slot_ms));
+        let query = query.bind(Period::ALL.map(Period::slots)).bind(serde_json::json!(tallies).to_string());
+        self.change(|| query).await.map(drop)
+    }
+
+    async fn tallies(&self, period: Period) -> Result<Tallies, StoreError> {
+        let query = query(&self.sql.tallies).bind(period.slot_ms()).bind(period.slots()).bind(i64::from(TALLIES_MAX));
+        self.rows(query).await.map(record_rows::tallies)
+    }
+}
+
+fn query(sql: &Arc<str>) -> Query {
+    sqlx::query(AssertSqlSafe(sql.clone()))
+}
+
+impl Postgres {
+    async fn rows<T: for<'r> FromRow<'r, PgRow>>(&self, query: Query) -> Result<Vec<T>, StoreError> {
+        let query = query.persistent(self.prepared);
+        let rows = self.people.run(move |connection| Box::pin(query.fetch_all(connection))).await?;
+        Ok(rows.iter().map(T::from_row).collect::<Result<_, _>>()?)
+    }
+}

@@ -1,0 +1,24 @@
+-- Adds to the current slot of each period, and forgets old slots: $1 lengths of the slots, $2 their numbers, $3 tallies as
+-- JSON. Relays lock the rows in one order, and skip old ones that another relay deletes.
+with periods as (
+    select p.slot_ms, p.slots, (extract(epoch from now()) * 1000)::bigint / p.slot_ms as slot
+    from unnest($1::bigint[], $2::bigint[]) as p (slot_ms, slots)
+),
+forgotten as (
+    delete from {tallies}
+    where ctid = any (array(
+        select o.ctid
+        from periods as p
+        join {tallies} as o on o.slot_ms = p.slot_ms and o.slot <= p.slot - p.slots
+        for update of o skip locked
+    ))
+)
+insert into {tallies} as t (slot_ms, slot, topic, cause, delivered, failed, waited_ms)
+select p.slot_ms, p.slot, n.topic, n.cause, n.delivered, n.failed, n.waited_ms
+from periods as p
+cross join json_to_recordset($3::json) as n (topic text, cause text, delivered bigint, failed bigint, waited_ms bigint)
+order by 1, 3, 4
+on conflict (slot_ms, slot, topic, cause) do update
+set delivered = t.delivered + excluded.delivered,
+    failed = t.failed + excluded.failed,
+    waited_ms = greatest(t.waited_ms, excluded.waited_ms)

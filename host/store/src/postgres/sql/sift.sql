@@ -1,0 +1,52 @@
+-- Examines the newest messages of a scope. Returns id, place and "matches" for the matches, for the window's last row
+-- and for the one behind it: $1 window, $2 most matches, $3 the scope is all states, $4 states, $5 and $6 least and
+-- greatest id, $7 and $8 since (null: any time) and until, $9 topics, $10 keys, $11 reasons, $12 headers, $13 text, $14 end
+-- of the id, $15 only failed ones.
+-- Each branch of the scope repeats the condition of its index. Payloads are compared outside, in the window alone.
+select e.id, e.place, e.matches
+from (
+    select
+        m.id,
+        row_number() over (order by m.id desc rows unbounded preceding) as place,
+        (
+            m.state = any ($4::text[])
+            and ($9::text[] = '{}' or m.topic = any ($9))
+            and ($10::text[] = '{}' or m.key = any ($10))
+            and ($11::text[] = '{}' or m.reason = any ($11))
+            and ($12::text is null or m.headers::jsonb @> $12::jsonb)
+            and ($14::text is null or right(m.id::text, length($14)) = $14)
+            and (not $15 or coalesce(m.reason <> 'discarded', m.state = 'dead'))
+            and ($13::text is null or 0 < strpos(
+                lower(concat_ws(
+                    chr(10), m.id, m.key, m.dedup_key, m.headers, m.last_error,
+                    case
+                        when pg_typeof(m.payload) = 'bytea'::regtype then encode(m.payload::text::bytea, 'escape')
+                        else m.payload::text
+                    end
+                ) collate "C"),
+                lower($13 collate "C")
+            ))
+        ) is true as matches
+    from (
+        select s.id, s.state, s.topic, s.key, s.dedup_key, s.reason, s.last_error, s.headers, s.payload
+        from {table} as s
+        where s.id between $5 and $6
+            and (
+                $3
+                or (
+                    $4 && '{pending,processing}' and s.state in ('pending', 'processing') and s.state = any ($4)
+                    or 'held' = any ($4) and s.state = 'held'
+                )
+                    and ($7::bigint is null or s.created_at >= to_timestamp($7 / 1e3) and s.created_at < to_timestamp($8 / 1e3))
+                or 'dead' = any ($4) and s.state = 'dead'
+                    and ($7 is null or s.dead_at >= to_timestamp($7 / 1e3) and s.dead_at < to_timestamp($8 / 1e3))
+                or 'delivered' = any ($4) and s.state = 'delivered'
+                    and s.delivered_at >= to_timestamp($7 / 1e3) and s.delivered_at < to_timestamp($8 / 1e3)
+            )
+        order by s.id desc
+        limit $1 + 1
+    ) as m
+) as e
+where e.matches or e.place >= $1
+order by e.id desc
+limit $2 + 2

@@ -1,0 +1,85 @@
+//! The rows that the statements of [`crate::OutboxRecords`] return.
+
+use outboxd_core::{Checkpoint, MessageId};
+use uuid::Uuid;
+
+use crate::from_row::from_row;
+use crate::row::SummaryRow;
+use crate::text::Text;
+use crate::{Intervention, Listed, Sifted, StoreError, Tallies, Tally};
+
+/// Reads the rows of sift.sql, each with its id, its place in the window and whether it matches. They are the matches,
+/// the window's last row, and the row behind it, which proves that there is more.
+pub(crate) fn sifted(rows: impl IntoIterator<Item = (Uuid, i64, bool)>, window: u32, limit: u32) -> Sifted {
+    let (mut ids, mut last) = (Vec::new(), None);
+    for (id, place, matches) in rows {
+        if place > i64::from(window) || ids.len() == limit as usize {
+            return Sifted { ids, stopped_at: last };
+        }
+        last = Some(MessageId(id));
+        ids.extend(last.filter(|_| matches));
+    }
+    Sifted { ids, stopped_at: None }
+}
+
+from_row! {
+    pub(crate) struct ListedRow {
+        ..summary: SummaryRow,
+        latest: Option<Text>,
+        payload_start: Option<Text>,
+    }
+}
+
+impl From<ListedRow> for Listed {
+    fn from(row: ListedRow) -> Self {
+        let last = row.latest.and_then(|text| serde_json::from_str(&text.0).ok());
+        Listed {
+            summary: row.summary.into(),
+            last,
+            payload_start: row.payload_start.map(String::from).unwrap_or_default(),
+        }
+    }
+}
+
+pub(crate) type CheckpointRow = (Option<Vec<u8>>,);
+
+/// Reads the answer to checkpoint.sql. A table of schema 4 lacks the column, and so has no checkpoint.
+pub(crate) fn checkpoint(answer: Result<Vec<CheckpointRow>, StoreError>) -> Result<Option<Checkpoint>, StoreError> {
+    match answer {
+        Err(StoreError::Broken(why)) if why.contains("m.checkpoint") => Ok(None),
+        rows => Ok(rows?.pop().and_then(|(column,)| Checkpoint::from_column(&column?))),
+    }
+}
+
+from_row! {
+    pub(crate) struct InterventionRow {
+        id: Text,
+        at_ms: i64,
+        who: Text,
+        via: Text,
+        action: Text,
+        what: Text,
+        changed: Option<i64>,
+    }
+}
+
+impl From<InterventionRow> for Intervention {
+    fn from(row: InterventionRow) -> Self {
+        let [id, who, via, action, what] = [row.id, row.who, row.via, row.action, row.what].map(String::from);
+        Intervention { id, at_ms: row.at_ms, who, via, action, what, changed: row.changed }
+    }
+}
+
+/// Slot, topic, cause, delivered, failed, wait. One row has no topic, and tells the current slot.
+pub(crate) type TallyRow = (i64, Option<Text>, Text, i64, i64, i64);
+
+pub(crate) fn tallies(rows: Vec<TallyRow>) -> Tallies {
+    let mut tallies = Tallies::default();
+    for (slot, topic, Text(cause), delivered, failed, waited_ms) in rows {
+        match topic {
+            Some(Text(topic)) => tallies.rows.push((slot, Tally { topic, cause, delivered, failed, waited_ms })),
+            None => tallies.slot_now = slot,
+        }
+    }
+    tallies
+}

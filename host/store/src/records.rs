@@ -1,0 +1,180 @@
+//! The questions of a person who looks for a fault, and the two small tables that answer some of them.
+
+use std::collections::BTreeMap;
+use std::ops::{Range, RangeInclusive};
+
+use async_trait::async_trait;
+use outboxd_core::{CAUSE_ERROR_CHARS, Checkpoint, Clues, ERROR_BYTES_MAX, MessageId, Reason, State};
+use serde::Serialize;
+use uuid::Uuid;
+
+use crate::{HistoryEntry, MessageDetail, MessageSummary, Period, StoreError, Tallies, Tally};
+
+/// Searches the outbox, and keeps the changes of people and the sums of relays. The last four functions fail as
+/// [`StoreError::Broken`] on schema 4, and for a role without rights on their tables.
+#[async_trait]
+pub trait OutboxRecords: Send + Sync {
+    /// Examines the newest `window` messages in the scope of `search`, and answers at most `limit` that match.
+    async fn sift(&self, search: &Search, window: u32, limit: u32) -> Result<Sifted, StoreError>;
+
+    /// Loads those of the messages that exist, newest first.
+    async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError>;
+
+    /// Loads one message with a payload of any size that a relay would deliver.
+    async fn whole(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError>;
+
+    /// Reads a message's checkpoint without a lease. Schema 4 has none.
+    async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, StoreError>;
+
+    /// Makes redriven messages dead again that have had no attempt since, and answers how many. A message with a key is
+    /// left if it is due or has its key's turn: its death would block the key.
+    async fn take_back(&self, ids: &[MessageId]) -> Result<u64, StoreError>;
+
+    /// Keeps an intervention with the database's time. A second call with the same id writes only `changed`.
+    async fn keep(&self, intervention: &Intervention) -> Result<(), StoreError>;
+
+    /// Lists the latest interventions, newest first.
+    async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, StoreError>;
+
+    /// Adds to the current slot of each period, and forgets slots that have left their period. No two tallies may have
+    /// the same topic and cause.
+    async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError>;
+
+    /// Reads the sums of all relays.
+    async fn tallies(&self, period: Period) -> Result<Tallies, StoreError>;
+}
+
+/// A search. Its scope is `states`, `ids` and `time_ms`, which indexes serve; the other fields are compared row by row.
+/// An empty list matches everything, and any other list matches each of its values.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Search {
+    pub states: Vec<State>,
+    pub ids: RangeInclusive<Uuid>,
+    /// The time of the delivery or the death; for other messages that of the publishing. Milliseconds since the epoch.
+    pub time_ms: Range<i64>,
+    pub topics: Vec<String>,
+    pub keys: Vec<String>,
+    pub reasons: Vec<Reason>,
+    /// All of these must be there.
+    pub headers: BTreeMap<String, String>,
+    /// A part of the id, key, dedup key, headers, payload or last error. The case of ASCII letters is ignored.
+    pub text: Option<String>,
+    /// The end of the id, in lower case.
+    pub id_end: Option<String>,
+    /// Matches only messages that are dead or have failed, and that no person has discarded.
+    pub failed: bool,
+}
+
+impl Default for Search {
+    fn default() -> Self {
+        Search {
+            states: vec![],
+            ids: Uuid::nil()..=Uuid::max(),
+            time_ms: Search::ALWAYS,
+            topics: vec![],
+            keys: vec![],
+            reasons: vec![],
+            headers: BTreeMap::new(),
+            text: None,
+            id_end: None,
+            failed: false,
+        }
+    }
+}
+
+impl Search {
+    /// The years 1970 to 9998, which every database can write.
+    pub const ALWAYS: Range<i64> = 0..253_370_764_800_000;
+
+    pub fn takes(&self, state: State) -> bool {
+        self.states.is_empty() || self.states.contains(&state)
+    }
+
+    /// Whether the scope is most of the table. Its window is then the newest messages of any state, by the primary key.
+    pub(crate) fn is_wide(&self) -> bool {
+        self.takes(State::Delivered) && self.time_ms == Search::ALWAYS
+    }
+
+    pub(crate) fn state_words(&self) -> Vec<&'static str> {
+        State::ALL.into_iter().filter(|state| self.takes(*state)).map(State::as_str).collect()
+    }
+
+    pub(crate) fn reason_words(&self) -> Vec<&'static str> {
+        self.reasons.iter().map(|reason| reason.as_str()).collect()
+    }
+
+    pub(crate) fn headers_json(&self) -> Option<String> {
+        (!self.headers.is_empty()).then(|| serde_json::json!(self.headers).to_string())
+    }
+}
+
+/// The matches of one window.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Sifted {
+    /// Newest first.
+    pub ids: Vec<MessageId>,
+    /// The last message that was examined, if older ones in the scope may match too.
+    pub stopped_at: Option<MessageId>,
+}
+
+/// The length of the texts in a list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Extent {
+    pub(crate) error_chars: i64,
+    pub(crate) payload_chars: i64,
+}
+
+impl Extent {
+    /// Enough to tell the causes of thousands of messages.
+    pub const CAUSES: Extent = Extent { error_chars: CAUSE_ERROR_CHARS as i64, payload_chars: 0 };
+    /// The whole error, and the start of the payload.
+    pub const ROWS: Extent = Extent { error_chars: ERROR_BYTES_MAX as i64, payload_chars: 200 };
+}
+
+/// A message of a list, with its latest attempt. That attempt has neither its error nor the target's text.
+#[derive(Clone, Debug)]
+pub struct Listed {
+    pub summary: MessageSummary,
+    pub last: Option<HistoryEntry>,
+    pub payload_start: String,
+}
+
+impl Listed {
+    /// The cause of the latest failure.
+    pub fn cause(&self) -> String {
+        let MessageSummary { reason, last_error, .. } = &self.summary;
+        let status = self.last.as_ref().and_then(|last| last.http_status);
+        let clues = self.last.as_ref().map(|last| Clues {
+            request: last.request.clone(),
+            unanswered: last.unanswered,
+            trace_id: None,
+        });
+        let (reason, error) = (reason.as_deref().unwrap_or("unknown"), last_error.as_deref().unwrap_or_default());
+        outboxd_core::cause(reason, error, status, &clues.unwrap_or_default())
+    }
+
+    /// Whether the message was dead, and waits for its first attempt since.
+    pub fn is_redriven(&self) -> bool {
+        let was_dead = self.summary.reason.as_deref() == Some(Reason::Discarded.as_str())
+            || self.last.as_ref().is_some_and(|last| last.result == "dead");
+        was_dead && self.summary.state == "pending" && self.summary.attempts == 0
+    }
+}
+
+/// A change that a person made.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Intervention {
+    /// A UUID of version 7.
+    pub id: String,
+    /// Milliseconds since the epoch, on the database's clock.
+    pub at_ms: i64,
+    pub who: String,
+    /// `command`, `page` or `api`.
+    pub via: String,
+    /// A word such as `redrive` or `pause`.
+    pub action: String,
+    /// The messages, the topic or the key.
+    pub what: String,
+    /// The number of things that were changed. Nothing while the change runs, and if its process ended half-way.
+    pub changed: Option<i64>,
+}

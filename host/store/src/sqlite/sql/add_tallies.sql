@@ -1,0 +1,21 @@
+-- Forgets old slots, and adds to the current slot of each period: ?1 length and number of each period's slots, ?2 tallies.
+delete from {tallies}
+where (slot_ms, slot) in (
+    select o.slot_ms, o.slot
+    from json_each(?1) as p
+    cross join {tallies} as o
+    where o.slot_ms = p.value ->> 0
+        and o.slot <= unixepoch() * 1000 / (p.value ->> 0) - (p.value ->> 1)
+);
+
+insert into {tallies} as t (slot_ms, slot, topic, cause, delivered, failed, waited_ms)
+select
+    p.value ->> 0, unixepoch() * 1000 / (p.value ->> 0),
+    n.value ->> 'topic', n.value ->> 'cause', n.value ->> 'delivered', n.value ->> 'failed', n.value ->> 'waited_ms'
+from json_each(?1) as p
+cross join json_each(?2) as n
+where true
+on conflict (slot_ms, slot, topic, cause) do update
+set delivered = t.delivered + excluded.delivered,
+    failed = t.failed + excluded.failed,
+    waited_ms = max(t.waited_ms, excluded.waited_ms)

@@ -1,0 +1,220 @@
+//! The commands of a person who is woken: find, group, prove, act.
+
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+
+use outboxd_test_support::guests;
+use outboxd_test_support::receiver::{Answer, Receiver};
+use serde_json::{Value, json};
+
+use crate::stage::{Stage, on_every_database};
+
+const LOOPBACK: &str = "[grants]\nhosts = [\"http://127.0.0.1:*\"]\n";
+
+on_every_database! {
+    a_lost_order_is_found_grouped_tried_and_redriven,
+    a_trial_goes_on_from_the_checkpoint_and_writes_nothing,
+}
+
+fn write_hook(stage: &Stage, folder: &str, url: &str) -> String {
+    let folder = stage.plugins().join(folder);
+    let manifest =
+        format!("component = \"builtin:webhook\"\ntopics = [\"orders\"]\n{LOOPBACK}[settings]\nurl = {url:?}\n");
+    std::fs::create_dir_all(&folder)
+        .and_then(|()| std::fs::write(folder.join("hook.toml"), manifest))
+        .expect("written");
+    folder.join("hook.toml").display().to_string()
+}
+
+/// Lets three orders die, since their target has moved from `/old` to `/new`.
+pub fn a_moved_target(stage: &Stage, target: &Receiver) -> Vec<String> {
+    target
+        .answer(|request| if request.path == "/new" { Answer::status(200) } else { Answer::status(410).body("moved") });
+    write_hook(stage, "", &target.url("/old?token=canary"));
+    let ids =
+        stage.publish_lines("orders", &[1041, 1042, 1043].map(|n| json!({ "order": format!("No-{n}") }).to_string()));
+    stage.outboxd(&["run", "--once"]).ok();
+    ids
+}
+
+/// Writes the candidate that knows the new address, and answers its file.
+pub fn mended(stage: &Stage, target: &Receiver) -> String {
+    write_hook(stage, "candidates", &target.url("/new"))
+}
+
+fn json_of(stage: &Stage, args: &[&str]) -> Value {
+    let finished = stage.outboxd(&[args, &["--json"]].concat());
+    serde_json::from_str(&finished.stdout).unwrap_or_else(|error| panic!("{args:?}: {error}: {}", finished.stderr))
+}
+
+fn a_lost_order_is_found_grouped_tried_and_redriven(stage: Stage) {
+    let target = Receiver::start();
+    let ids = a_moved_target(&stage, &target);
+    let (candidate, cause) = (mended(&stage, &target), format!("410 from {}", target.address()));
+
+    let found = json_of(&stage, &["ls", "--text", "no-1042", "--since", "1h", "--topic", "mail", "--topic", "orders"]);
+    assert_eq!((&found[0]["id"], found.get(1)), (&json!(ids[1]), None));
+    let story = stage.outboxd(&["messages", "show", &ids[1][28..]]).ok();
+    assert!(story.contains("/old?token=***") && story.contains("its plugin gave it up"), "{story}");
+    let group = &json_of(&stage, &["failures"])["groups"][0];
+    assert_eq!(json!([group["cause"], group["dead"], group["attempts"]]), json!([cause, 3, 3]));
+
+    let old = stage.outboxd(&["plugin", "try", "plugins/hook.toml", "--dead", "--topic", "orders"]);
+    assert!(old.stdout.contains("410 Gone (recorded)") && old.stdout.contains("0 of 3"), "{}", old.stdout);
+    old.fails(1);
+    assert!(stage.outboxd(&["plugin", "try", &candidate]).ok().contains("3 of 3 messages would be delivered"));
+    assert!(stage.outboxd(&["retry", "--cause", &cause, "--dry-run"]).ok().starts_with("would redrive 3 dead letters"));
+    assert_eq!((target.count(), &json_of(&stage, &["status"])[0]["dead"]), (3, &json!(3)));
+
+    std::fs::rename(candidate, stage.plugins().join("hook.toml")).expect("the candidate goes live");
+    let redrive = stage.command(&["redrive", "--cause", &cause, "--rate", "1/h"]).env("SUDO_USER", "ada").output();
+    assert!(redrive.expect("outboxd starts").status.success());
+    stage.outboxd(&["run", "--once"]).ok();
+    assert_eq!(stage.outboxd(&["redrive", "--stop"]).ok(), "stopped: 2 messages dead again\n");
+    let history = &stage.show(target.received()[3].id())["history"];
+    assert_eq!((history[1]["result"].as_str(), history[1].get("request")), (Some("delivered"), None));
+    let change = &json_of(&stage, &["changes"])[1];
+    assert_eq!(
+        json!([change["action"], change["what"], change["changed"]]),
+        json!(["redrive", format!("cause {cause:?}"), 3])
+    );
+    assert!(change["who"].as_str().is_some_and(|who| who.starts_with("ada")), "{change}");
+    assert!(
+        stage
+            .outboxd(&["purge", "--older-than", "0s", "--dry-run"])
+            .ok()
+            .starts_with("would delete 1 delivered message;")
+    );
+}
+
+/// docs/on-call.md: "A trial writes nothing: no result, no follow-up, no checkpoint."
+fn a_trial_goes_on_from_the_checkpoint_and_writes_nothing(stage: Stage) {
+    let target = Receiver::start();
+    target.script([Answer::status(200), Answer::status(500)]);
+    stage.install(
+        "verbs",
+        &guests::guest("verbs"),
+        &format!("{LOOPBACK}publish = [\"next\"]\n[retry]\nmax_attempts = 1"),
+    );
+    let payload = json!({ "do": "steps", "url": target.url("") }).to_string();
+    let halfway = stage.publish("verbs", &payload);
+    stage.outboxd(&["run", "--once"]).ok();
+    let fresh = stage.publish("verbs", &payload);
+    let before = json_of(&stage, &["ls"]);
+    let trial = |more: &[&str]| json_of(&stage, &[&["plugin", "try", "plugins/verbs.wasm"], more].concat());
+
+    let assumed = trial(&["--answer", "204"]);
+    let unasked = stage.outboxd(&["plugin", "try", "plugins/verbs.wasm", &halfway, &fresh, "--live"]).fails(2);
+    assert!(unasked.contains("add --yes") && target.count() == 2, "{unasked}");
+    let live = trial(&[&halfway, &fresh, "--live", "--yes"]);
+
+    assert_eq!(assumed[0]["requests"], json!([format!("POST {} -> 204 No Content (assumed)", target.url("/2"))]));
+    assert_eq!(json!([live[1]["result"], live[1]["published"]]), json!(["delivered", ["next"]]));
+    let requests = target.received();
+    assert_eq!(requests.iter().map(|request| &request.path).collect::<Vec<_>>(), ["/1", "/2", "/2", "/1", "/2"]);
+    assert_eq!(requests[1].header("idempotency-key"), requests[2].header("idempotency-key"));
+    assert_eq!(json_of(&stage, &["ls"]), before);
+    let has_checkpoint = |id: &str| stage.outboxd(&["messages", "record", id]).ok().contains("charged");
+    assert!(has_checkpoint(&halfway) && !has_checkpoint(&fresh));
+}
+
+#[test]
+fn a_trial_does_not_connect_to_a_broker() {
+    let (stage, broker) = (Stage::sqlite(), std::net::TcpListener::bind("127.0.0.1:0").expect("a port"));
+    stage.configure(&format!(
+        "[brokers]\nevents = {{ url = \"nats://{}\" }}",
+        broker.local_addr().expect("its address")
+    ));
+    let manifest =
+        "component = \"builtin:broker\"\n[grants.brokers]\nevents = [\"orders\"]\n[settings]\nbroker = \"events\"";
+    std::fs::write(stage.plugins().join("orders.toml"), manifest).expect("written");
+
+    let tried = json_of(&stage, &["plugin", "try", "plugins/orders.toml", &stage.publish("orders", "{}")]);
+
+    assert_eq!(tried[0]["sends"], json!(["events orders -> confirmed (assumed)"]), "{tried}");
+    broker.set_nonblocking(true).expect("a socket");
+    assert!(broker.accept().is_err());
+}
+
+#[test]
+fn a_recorded_message_hides_its_person_and_fails_until_the_plugin_is_mended() {
+    let stage = Stage::sqlite();
+    let payload = json!({ "total": 12, "buyer": [{ "fullName": "Ann Canary", "pin": 4711, "to": "canary@a.example" }], "note": "for Ann Canary" });
+    let publish = ["publish", "orders", "--key", "canary@a.example", "--header", "Authorization=canary", "--payload"];
+    let id = stage.outboxd(&[&publish[..], &[&payload.to_string()]].concat()).ok();
+    let record = |field| {
+        stage.outboxd(&[
+            "messages",
+            "record",
+            id.trim(),
+            "--redact",
+            "--strike",
+            field,
+            "-o",
+            "plugins/hook.tests/a.json",
+        ])
+    };
+    assert!(record("pni").fails(1).contains("no field or header \"pni\""));
+
+    record("pin").ok();
+
+    let text = std::fs::read_to_string(stage.plugins().join("hook.tests/a.json")).expect("the golden message");
+    assert!(!text.to_lowercase().contains("canary"), "{text}");
+    assert_eq!(
+        serde_json::from_str::<Value>(&text).expect("JSON")["message"]["payload"],
+        json!({ "total": 12, "buyer": [{ "fullName": "redacted", "pin": 0, "to": "redacted@example.com" }], "note": "for redacted" })
+    );
+    assert!(record("pin").fails(1).contains("exists"));
+    let target = Receiver::start();
+    stage.outboxd(&["plugin", "test", &write_hook(&stage, "", &target.url("/{header.tenant}"))]).fails(1);
+    stage.outboxd(&["plugin", "test", &write_hook(&stage, "", &target.url("/{key}"))]).ok();
+}
+
+/// Runs a command on a terminal of 80 columns, at which a person types `typed`.
+fn at_a_terminal(stage: &Stage, args: &str, typed: &str) -> String {
+    let line = format!("stty cols 80; '{}' {args}", env!("CARGO_BIN_EXE_outboxd"));
+    let mut script = Command::new("script");
+    script.args(["--quiet", "--command", &line, "/dev/null"]).current_dir(stage.path()).env_remove("DATABASE_URL");
+    let mut child =
+        script.env("SHELL", "/bin/sh").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("script runs");
+    child.stdin.as_mut().expect("a pipe").write_all(typed.as_bytes()).expect("typed");
+    String::from_utf8_lossy(&child.wait_with_output().expect("it ends").stdout).into_owned()
+}
+
+#[test]
+fn a_terminal_gets_a_question_and_tables_that_fit_and_a_script_neither() {
+    let stage = Stage::sqlite();
+    let ids = stage.publish_lines(&"orders".repeat(9), &vec!["{}".into(); 30]);
+
+    let refused = at_a_terminal(&stage, "messages discard --all", "\n");
+    let agreed = at_a_terminal(&stage, "messages discard --all", "y\n");
+    let table = at_a_terminal(&stage, "ls", "");
+
+    assert!(
+        refused.contains("Discard 30 messages (all topics)? [y/N]") && refused.contains("nothing was changed"),
+        "{refused}"
+    );
+    assert!(agreed.contains("discarded: 30"), "{agreed}");
+    assert!(table.contains(&ids[0][28..]) && table.lines().all(|line| line.chars().count() <= 80), "{table}");
+    assert!(stage.outboxd(&["redrive", "--reason", "discarded"]).ok().starts_with("30 dead letters will be retried"));
+    let listed = stage.outboxd(&["ls", "-n", "2"]);
+    assert_eq!(listed.stderr, format!("outboxd: shown: 2 of 30 messages; go on with --after {}\n", ids[28]));
+    assert!(listed.stdout.contains(&ids[29]));
+    assert!(stage.outboxd(&["messages", "discard", &ids[15][..8]]).fails(1).contains("fits several messages"));
+}
+
+#[test]
+fn a_log_in_json_has_no_other_line() {
+    let stage = Stage::sqlite();
+    stage.install_verbs("");
+    let id = stage.publish("verbs", r#"{"do": "cancel"}"#);
+
+    let log =
+        stage.command(&["run", "--once"]).env("OUTBOXD_LOG_FORMAT", "json").output().expect("outboxd starts").stderr;
+
+    let lines: Vec<Value> =
+        String::from_utf8_lossy(&log).lines().map(|line| serde_json::from_str(line).expect(line)).collect();
+    assert!(lines.iter().all(|line| line["timestamp"].is_string() && line["level"].is_string()));
+    assert!(lines.iter().any(|line| line["message.id"] == id), "{lines:?}");
+    assert_eq!(lines[lines.len() - 1]["message"], "outboxd: 1 dead");
+}

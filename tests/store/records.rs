@@ -1,0 +1,166 @@
+use std::time::Duration;
+
+use outboxd_core::{AttemptRecord, Clues, MessageId, OnDead, Order, Reason, Settlement, State, Transition};
+use outboxd_store::{Extent, Intervention, Period, Search, Selection, Sifted, Tally};
+
+use crate::backend::{TOPIC, TestStore, dead, draft, on_every_database, on_every_store, retry};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+on_every_store! {
+    each_term_of_a_search_finds_its_messages
+    a_search_stops_at_its_window_or_its_limit_and_says_where
+    a_listed_message_tells_its_cause_and_a_whole_one_has_its_large_payload
+    a_redrive_is_taken_back_except_where_a_key_would_be_blocked
+    interventions_are_kept_as_they_were_written_newest_first
+    tallies_of_relays_that_write_at_once_add_up
+}
+
+mod aged {
+    use super::*;
+
+    on_every_database! { tallies_that_have_left_their_period_are_deleted }
+}
+
+async fn each_term_of_a_search_finds_its_messages(store: TestStore) {
+    let delivered = store.publish_one(draft(TOPIC).key("Ann").payload(r#"{"note": "Größe 100%_'\\"}"#)).await;
+    store.settle_one(&store.claim_one().await, Transition::Delivered).await;
+    let died = store.publish_one(draft(TOPIC).headers(&[("tenant", "acmé"), ("a.\"b", "c")])).await;
+    store.age(HOUR).await;
+    store
+        .settle_one(&store.claim_one().await, Transition::Dead { reason: Reason::Trap, error: "no total".into() })
+        .await;
+    let waiting = store.publish_one(draft("mail").key("ann").dedup_key("invoice-7")).await;
+    let discarded = store.publish_one(draft("post")).await;
+    store.admin.discard(&Selection::Ids(vec![discarded]), 1).await.unwrap();
+    let between = store.show(waiting).await.summary.created_at_ms - 1_800_000;
+    let any = Search::default;
+    let text = |text: &str| Search { text: Some(text.into()), ..any() };
+    let header = |name: &str, value: &str| Search { headers: [(name.into(), value.into())].into(), ..any() };
+
+    for (search, mut expected) in [
+        (any(), vec![delivered, died, waiting, discarded]),
+        (Search { states: vec![State::Delivered, State::Pending], ..any() }, vec![delivered, waiting]),
+        (Search { states: vec![State::Dead, State::Processing, State::Held], ..any() }, vec![died, discarded]),
+        (Search { topics: vec!["mail".into(), "post".into()], ..any() }, vec![waiting, discarded]),
+        (Search { keys: vec!["ann".into()], ..any() }, vec![waiting]),
+        (Search { reasons: vec![Reason::Trap, Reason::Cpu], ..any() }, vec![died]),
+        (Search { failed: true, ..any() }, vec![died]),
+        (Search { ids: died.0..=died.0, ..any() }, vec![died]),
+        (Search { id_end: Some(died.to_string().split_off(20)), ..any() }, vec![died]),
+        (Search { time_ms: 0..between, ..any() }, vec![delivered]),
+        (Search { time_ms: between..Search::ALWAYS.end, ..any() }, vec![died, waiting, discarded]),
+        (header("tenant", "acmé"), vec![died]),
+        (header("a.\"b", "c"), vec![died]),
+        (header("tenant", "acme"), vec![]),
+        (text("gRöße 100%_'\\"), vec![delivered]),
+        (text("%"), vec![delivered]),
+        (text("ANN"), vec![delivered, waiting]),
+        (text("acmé"), vec![died]),
+        (text("no total"), vec![died]),
+        (text("invoice-7"), vec![waiting]),
+        (text(&waiting.to_string()), vec![waiting]),
+    ] {
+        expected.sort_by(|a, b| b.cmp(a));
+        let sifted = store.admin.sift(&search, 100, 100).await.unwrap();
+        assert_eq!(sifted, Sifted { ids: expected, stopped_at: None }, "{search:?}");
+    }
+}
+
+async fn a_search_stops_at_its_window_or_its_limit_and_says_where(store: TestStore) {
+    let ids = store.publish(["a", "b", "b", "a", "a"].map(draft).into()).await;
+
+    for states in [vec![], vec![State::Pending]] {
+        let search = Search { states, topics: vec!["a".into()], ..Search::default() };
+        let sift = async |window, limit| store.admin.sift(&search, window, limit).await.unwrap();
+
+        assert_eq!(sift(4, 9).await, Sifted { ids: vec![ids[4], ids[3]], stopped_at: Some(ids[1]) });
+        assert_eq!(sift(9, 1).await, Sifted { ids: vec![ids[4]], stopped_at: Some(ids[4]) });
+        assert_eq!(sift(5, 3).await, Sifted { ids: vec![ids[4], ids[3], ids[0]], stopped_at: None });
+    }
+}
+
+async fn a_listed_message_tells_its_cause_and_a_whole_one_has_its_large_payload(store: TestStore) {
+    let payload = format!("\"{}\"", "é".repeat(50_000));
+    let id = store.publish_one(draft(TOPIC).payload(payload.clone())).await;
+    store.settle_one(&store.claim_one().await, retry(Duration::ZERO)).await;
+    let claim = store.claim_one().await;
+    let clues =
+        Clues { request: Some("GET http://a.example/".into()), unanswered: true, trace_id: Some("4bf9".into()) };
+    let record = AttemptRecord { clues: Some(clues.into()), ..AttemptRecord::of(claim.attempt) };
+    store.outbox.settle(&[Settlement { record, ..Settlement::of(&claim, retry(HOUR)) }]).await.unwrap();
+    let fresh = store.publish_one(draft(TOPIC)).await;
+
+    let listed = store.admin.listed(&[id, MessageId(uuid::Uuid::max()), fresh], Extent::ROWS).await.unwrap();
+
+    assert!(listed.len() == 2 && listed[0].last.is_none());
+    assert_eq!(listed[1].cause(), "no answer from a.example");
+    assert_eq!(listed[1].last.as_ref().unwrap().trace_id.as_deref(), Some("4bf9"));
+    assert_eq!(listed[1].payload_start, payload.chars().take(200).collect::<String>());
+    assert!(store.admin.listed(&[], Extent::CAUSES).await.unwrap().is_empty());
+    assert_eq!(store.admin.whole(id).await.unwrap().unwrap().payload, Some(payload));
+    assert_eq!(store.admin.checkpoint(id).await.unwrap(), None);
+}
+
+async fn a_redrive_is_taken_back_except_where_a_key_would_be_blocked(store: TestStore) {
+    let mut ids = store.publish(vec![draft(TOPIC), draft(TOPIC).key("free")]).await;
+    for claim in store.claim(2).await {
+        store.settle_one(&claim, dead()).await;
+    }
+    ids.push(store.publish_one(draft(TOPIC).key("ordered")).await);
+    store.settle_one(&store.claim_by_key(1, Order::ByKey { on_dead: OnDead::Block }).await[0], dead()).await;
+    ids.push(store.publish_one(draft(TOPIC).delay(HOUR)).await);
+    assert_eq!(store.admin.redrive(&Selection::Ids(ids.clone()), 9, HOUR, HOUR).await.unwrap(), 3);
+
+    assert_eq!(store.admin.take_back(&ids).await.unwrap(), 2);
+
+    for (id, state) in ids.iter().zip([State::Dead, State::Dead, State::Pending, State::Pending]) {
+        assert_eq!(store.state_of(*id).await, state);
+    }
+    let back = store.show(ids[0]).await.summary;
+    assert!(back.dead_at_ms.is_some() && back.reason.as_deref() == dead().cause().map(|(reason, _)| reason.as_str()));
+}
+
+async fn interventions_are_kept_as_they_were_written_newest_first(store: TestStore) {
+    let entry = |id: &str, changed| {
+        let [id, who, via, action, what] = [id, "Zoë 🦀", "page", "redrive", "topic \"a'\\\""].map(String::from);
+        Intervention { id, at_ms: 0, who, via, action, what, changed }
+    };
+    for entry in [entry("a", None), entry("b", None), entry("c", None), entry("b", Some(7))] {
+        store.admin.keep(&entry).await.unwrap();
+    }
+
+    let mut kept = store.admin.interventions(2).await.unwrap();
+
+    assert!(kept.iter_mut().all(|kept| std::mem::take(&mut kept.at_ms) > 1_700_000_000_000));
+    assert_eq!(kept, [entry("c", None), entry("b", Some(7))]);
+}
+
+fn tally(cause: &str, waited_ms: i64) -> Tally {
+    Tally { topic: TOPIC.into(), cause: cause.into(), delivered: 2, failed: 3, waited_ms }
+}
+
+async fn tallies_of_relays_that_write_at_once_add_up(store: TestStore) {
+    let (one, other) = ([tally("é", 9), tally("", 1)], [tally("", 1), tally("é", 4)]);
+    for _ in 0..5 {
+        tokio::try_join!(store.admin.add_tallies(&one), store.admin.add_tallies(&other)).unwrap();
+    }
+
+    for period in Period::ALL {
+        let (tallies, mut sum) = (store.admin.tallies(period).await.unwrap(), Tally::default());
+        tallies.rows.iter().filter(|(_, tally)| tally.cause == "é").for_each(|(_, tally)| sum.add(tally));
+        assert_eq!((sum.delivered, sum.failed, sum.waited_ms), (20, 30, 9));
+        assert!((0..5).contains(&(tallies.slot_now - tallies.rows[0].0)), "{tallies:?}");
+    }
+}
+
+async fn tallies_that_have_left_their_period_are_deleted(store: TestStore) {
+    store.admin.add_tallies(&[tally("old", 0)]).await.unwrap();
+    store.execute("update outbox_tallies set slot = slot - 50").await.unwrap();
+    assert_eq!(store.admin.tallies(Period::Day).await.unwrap().rows, []);
+
+    store.admin.add_tallies(&[tally("new", 0)]).await.unwrap();
+
+    assert_eq!(store.admin.tallies(Period::Hour).await.unwrap().rows.len(), 2);
+    assert_eq!(store.execute("delete from outbox_tallies where cause = 'old'").await.unwrap(), 1);
+}

@@ -11,7 +11,7 @@ use sqlx::{AssertSqlSafe, Connection, MySqlConnection, Row};
 
 use crate::cpu;
 use crate::drain::{Relays, drain, ratio};
-use crate::plugins::{Component, Noted};
+use crate::plugins::{Component, Native, Noted};
 use crate::report::{Report, median, percentile};
 use crate::stage::{Outbox, PAYLOAD};
 
@@ -20,9 +20,11 @@ pub async fn measure(report: &mut Report, messages: u64, rounds: usize, seconds:
     let (server, component) = (TestMySql::start_with(&["innodb-buffer-pool-size=256M"]), Component::load().await);
     // The server tidies up for a while after a drain, so the idle relay comes first.
     idle(&server, &component, report, name, Duration::from_secs(4 * seconds)).await;
-    let (mut raw, mut deleted, mut kept) = (vec![], vec![], vec![]);
+    let (mut raw, mut deleted, mut kept, mut native) = (vec![], vec![], vec![], vec![]);
     for _ in 0..rounds {
         raw.push(raw_loop(&filled(&server, OnDelivered::Delete, messages).await, messages).await);
+        let outbox = filled(&server, OnDelivered::Delete, messages).await;
+        native.push(drain(&outbox, Arc::new(Native), messages, 1).await.rate);
         for (rates, on_delivered) in [(&mut deleted, OnDelivered::Delete), (&mut kept, OnDelivered::Keep)] {
             let outbox = filled(&server, on_delivered, messages).await;
             rates.push(drain(&outbox, component.handlers(), messages, 1).await.rate);
@@ -32,6 +34,7 @@ pub async fn measure(report: &mut Report, messages: u64, rounds: usize, seconds:
     report.add(format!("{name} drain, delete on success"), median(&deleted), "messages/s");
     report.add(format!("{name} drain, delivered are kept"), median(&kept), "messages/s");
     report.add_with_target(format!("{name} drain, over the raw loop"), ratio(&deleted, &raw), "x", "at least 0.8");
+    report.add(format!("{name} drain, native handler, over the raw loop"), ratio(&native, &raw), "x");
 }
 
 async fn filled(server: &TestMySql, on_delivered: OnDelivered, messages: u64) -> Outbox {

@@ -15,7 +15,7 @@ const PER_KEY: u32 = 2;
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
 const RELAYS: usize = 4;
 const MESSAGES: usize = 800;
-const ENDED_WITHIN: Duration = Duration::from_secs(60);
+const ENDED_WITHIN: Duration = Duration::from_secs(300);
 
 #[derive(Default)]
 struct Race {

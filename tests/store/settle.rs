@@ -8,6 +8,7 @@ use crate::backend::{LEASE, TOPIC, TestStore, dead, draft, on_every_store, retry
 const MINUTE: Duration = Duration::from_secs(60);
 
 on_every_store! {
+    each_message_of_a_batch_gets_its_own_entry
     a_delivered_message_is_final
     a_retry_is_due_after_its_delay_and_keeps_its_attempt
     a_dead_letter_keeps_reason_and_error
@@ -265,4 +266,19 @@ async fn releases_and_settles_are_not_mixed_up(store: TestStore) {
 
     assert!(matches!(settled, Err(StoreError::Broken(_))));
     assert!(matches!(given_back, Err(StoreError::Broken(_))));
+}
+
+async fn each_message_of_a_batch_gets_its_own_entry(store: TestStore) {
+    store.publish(vec![draft(TOPIC); 150]).await;
+    let mut results: Vec<_> =
+        store.claim(150).await.iter().map(|claim| settlement(claim, Transition::Delivered)).collect();
+    for (took_ms, result) in (0..).zip(&mut results) {
+        result.record.took = Duration::from_millis(took_ms);
+    }
+
+    store.outbox.settle(&results).await.unwrap();
+
+    for (took_ms, result) in (0..).zip(&results) {
+        assert_eq!(store.show(result.id).await.history[0].took_ms, took_ms);
+    }
 }

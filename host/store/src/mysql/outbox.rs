@@ -18,6 +18,9 @@ use crate::told::Told;
 use crate::turns::{end_turns, ended};
 use crate::{Claimed, Due, OnDelivered, OutboxStore, StoreError, Wake};
 
+/// The most entries of the history in one statement: each row searches them for its own.
+const ENTRIES_MAX: usize = 100;
+
 #[async_trait]
 impl OutboxStore for MySql {
     async fn due_topics(&self) -> Result<Due, StoreError> {
@@ -106,19 +109,23 @@ impl MySql {
         self.write_held(&held, Writes { statements, follow_ups, told, ended: ended(settlements) }).await
     }
 
-    /// Makes one statement for all changes that are alike.
+    /// Makes one statement for changes that differ only in their entries of the history.
     fn statements(&self, changes: &[Change]) -> Vec<Sql> {
-        let alike = grouped(changes.iter().map(|one| {
-            let entry = (one.state != DELETED).then(|| one.entry.text());
-            let is_release = one.entry.result == "released";
-            ((one.lease_id.0, one.state, one.after_ms, one.reason, &one.error, entry, is_release), one.id.0)
-        }));
-        let statements =
-            alike.map(|((lease_id, state, after_ms, reason, error, entry, is_release), ids)| match entry {
-                Some(entry) => fill!(self.sql.settle, ids, lease_id, state, after_ms, reason, error, entry, is_release),
-                None => fill!(self.sql.settle_delete, ids, lease_id),
-            });
-        statements.collect()
+        let ids = |changes: &[&Change]| list(changes.iter().map(|one| one.id.0));
+        let groups = grouped(changes, |one| (one.lease_id.0, one.state, one.after_ms, one.reason, &one.error));
+        let mut statements = Vec::new();
+        for ((lease_id, state, after_ms, reason, error), alike) in groups {
+            if state == DELETED {
+                statements.push(fill!(self.sql.settle_delete, ids(&alike), lease_id));
+                continue;
+            }
+            statements.extend(alike.chunks(ENTRIES_MAX).map(|some| {
+                let entries = list(some.iter().map(|one| one.entry.text()));
+                let is_release = some[0].entry.result == "released";
+                fill!(self.sql.settle, ids(some), lease_id, state, after_ms, reason, error, entries, is_release)
+            }));
+        }
+        statements
     }
 
     /// Locks the messages whose lease is held, and writes. It takes one round trip unless there are keys or follow-ups.
@@ -151,13 +158,15 @@ impl MySql {
 
 /// Lists the ids of each lease. The messages of one claim share theirs.
 fn by_lease(held: &[Held]) -> impl Iterator<Item = (Uuid, Sql)> {
-    grouped(held.iter().map(|one| (one.lease_id.0, one.id.0)))
+    grouped(held, |one| one.lease_id.0)
+        .into_iter()
+        .map(|(lease_id, held)| (lease_id, list(held.iter().map(|one| one.id.0))))
 }
 
-fn grouped<K: Ord>(ids: impl Iterator<Item = (K, Uuid)>) -> impl Iterator<Item = (K, Sql)> {
-    let mut groups: BTreeMap<K, Vec<Uuid>> = BTreeMap::new();
-    for (group, id) in ids {
-        groups.entry(group).or_default().push(id);
+fn grouped<'a, T, K: Ord>(all: &'a [T], group: impl Fn(&'a T) -> K) -> BTreeMap<K, Vec<&'a T>> {
+    let mut groups: BTreeMap<K, Vec<&T>> = BTreeMap::new();
+    for one in all {
+        groups.entry(group(one)).or_default().push(one);
     }
-    groups.into_iter().map(|(group, ids)| (group, list(ids)))
+    groups
 }

@@ -1,5 +1,6 @@
 -- Writes one transition for messages that a lease still holds: ?1 ids, ?2 lease id, ?3 state, ?4 wait in milliseconds,
--- ?5 reason, ?6 error, ?7 entry of the history, ?8 whether it is a release: the attempt is not spent, and lapses stay.
+-- ?5 reason, ?6 error, ?7 an entry of the history for each id, ?8 whether it is a release:
+-- the attempt is not spent, and lapses stay.
 update {table} force index (primary)
 set state = ?3,
     available_at = if(?3 = 'pending', utc_timestamp(6) + interval ?4 * 1000 microsecond, available_at),
@@ -14,7 +15,10 @@ set state = ?3,
     history = json_array_append(
         if(json_length(history) < 20, history, json_remove(history, '$[0]')),
         '$',
-        json_set(_utf8mb4 ?7, '$.at_ms', timestampdiff(microsecond, '1970-01-01', utc_timestamp(6)) div 1000)
+        json_set(
+            convert(elt(field(id, ?1), ?7) using utf8mb4),
+            '$.at_ms', timestampdiff(microsecond, '1970-01-01', utc_timestamp(6)) div 1000
+        )
     )
 where id in (?1)
     and lease_id = ?2

@@ -140,3 +140,22 @@ async fn a_problem_is_logged_once_for_each_content() {
     }
     assert_eq!(refused(), 2);
 }
+
+#[tokio::test]
+async fn a_subscriber_outlasts_a_moment_without_its_manifest_and_then_ends() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("lake.toml"), "component = \"builtin:print\"\nsubscribe = [\"a\"]").unwrap();
+    std::fs::write(dir.path().join("mail.toml"), "subscribe = [\"a\"]").unwrap();
+    let host = crate::folder::start(dir.path());
+    let copies = async || {
+        host.scan_once().await;
+        let spreader = host.handlers().route("a").unwrap().handler;
+        spreader.handle(&crate::harness::claim("{}"), Default::default()).await.follow_ups.len()
+    };
+    assert_eq!(copies().await, 2);
+
+    std::fs::remove_file(dir.path().join("mail.toml")).unwrap();
+
+    assert_eq!(copies().await, 2);
+    crate::folder::until("the subscriber is gone", async || copies().await == 1).await;
+}

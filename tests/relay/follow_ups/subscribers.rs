@@ -102,12 +102,29 @@ fn a_subscriber_waits_until_the_owner_subscribes_too() {
     install_webhook(&stage, "lake", ORDERS, &receiver);
     relay.wait_for_log("so let both subscribe");
     stage.wait_until(&stage.publish("orders.paid", "1"), "delivered");
-    install_webhook(&stage, "mail", ORDERS, &receiver);
+    install_webhook(&stage, "mail", &format!("{ORDERS}\nrollout.canary = 0.1"), &receiver);
     relay.wait_for_log("serves mail/orders.*");
     stage.publish("orders.paid", "2");
 
     assert!(wait_for(PATIENCE, || receiver.count() == 3));
     assert_eq!(["/mail", "/lake"].map(|path| bodies(&receiver, path).join(" ")), ["1 2", "2"]);
+}
+
+/// docs/follow-ups.md: "An owner whose manifest now subscribes stops delivering that topic"
+#[test]
+fn earlier_versions_that_serve_for_bad_manifests_cost_no_subscriber_its_copy() {
+    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let run_with = |manifests: &[(&str, &str)]| {
+        manifests.iter().for_each(|(name, head)| install_webhook(&stage, name, head, &receiver));
+        stage.outboxd(&["run", "--once"]).ok();
+        ["/mail", "/lake", "/crm"].map(|path| bodies(&receiver, path).len())
+    };
+    run_with(&[("mail", "topics = [\"orders.paid\"]"), ("crm", "")]);
+    stage.publish("orders.paid", "7");
+
+    assert_eq!(run_with(&[("mail", &format!("{ORDERS}\nlimits.cpu = 3")), ("lake", ORDERS)]), [0, 0, 0]);
+    assert_eq!(run_with(&[("mail", ORDERS), ("crm", "subscribe = \"orders.*\"")]), [1, 1, 0]);
+    assert_eq!(run_with(&[("crm", ORDERS)]), [1, 1, 1]);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use super::swap::{Candidate, Collision, Past, Swap, announce};
 use super::validator::Validator;
 use crate::plugin::cache::Cache;
 use crate::plugin::compile::Content;
-use crate::plugin::serving::{Canary, Plugin, PluginSet, Registry, Trial, Version, count_reload};
+use crate::plugin::serving::{Canary, Declared, Plugin, PluginSet, Registry, Trial, Version, count_reload};
 
 /// Loads the plugins of a folder into the set that serves.
 ///
@@ -36,6 +36,8 @@ struct History {
     missing: BTreeMap<String, Instant>,
     /// The plugins whose manifest was removed, and the time since when.
     without_manifest: BTreeMap<String, Instant>,
+    /// The subscribers that manifests name, each with the time since when its manifest does not.
+    declared: BTreeMap<String, (Declared, Option<Instant>)>,
     /// Good plugins whose topics belong to another one. They serve as soon as their topics are free.
     colliding: BTreeMap<String, Candidate>,
     folder_problem: Option<String>,
@@ -88,15 +90,14 @@ impl Loader {
         self.history.lock().await.stamps.clear();
     }
 
-    async fn apply(&self, history: &mut History, mut looked: Look) -> NextScan {
-        // Subscribers are known before the first of them serves: the others would miss what is spread meanwhile.
-        self.registry.declared.store(Arc::new(std::mem::take(&mut looked.subscribers)));
+    async fn apply(&self, history: &mut History, looked: Look) -> NextScan {
         let before = self.registry.set.load_full();
         let newly_skipped = self.problems.skip(&looked.skipped);
         let missing = missing(&self.dir, &looked);
         missing.difference(&history.missing_files).for_each(|warning| warn!("{warning}"));
         history.missing_files = missing;
         let mut next = if looked.unstable { NextScan::Soon } else { NextScan::InTime };
+        self.declare(history, &looked, &mut next);
         let gone = self.gone(history, &before, &looked, &mut next);
         self.forget(history, &looked);
 
@@ -126,6 +127,18 @@ impl Loader {
         }
         self.serve(history, &gone, candidates).await;
         next
+    }
+
+    /// Makes all subscribers known before the first of them serves: the others would miss what is spread meanwhile. A
+    /// manifest that is newly missing gets some time to return.
+    fn declare(&self, history: &mut History, looked: &Look, next: &mut NextScan) {
+        let declared = &mut history.declared;
+        declared.retain(|_, (_, missing)| missing.get_or_insert_with(Instant::now).elapsed() < MISSING_MAX);
+        declared.extend(looked.subscribers.iter().map(|one| (one.name.clone(), (one.clone(), None))));
+        if declared.len() > looked.subscribers.len() {
+            *next = NextScan::Soon;
+        }
+        self.registry.declared.store(Arc::new(declared.values().map(|(one, _)| one.clone()).collect()));
     }
 
     /// The candidates among the files of the folder.
@@ -193,7 +206,10 @@ impl Loader {
         self.problems.clear(name);
         if let Some(old) = serving {
             version.previous.set(old.version.digest().clone()).ok();
-            if version.manifest.rollout.canary > 0.0 {
+            // Versions with other subscriptions have other topics, and cannot share their messages.
+            if version.manifest.rollout.canary > 0.0
+                && version.manifest.subscriptions == old.version.manifest.subscriptions
+            {
                 let trial = Trial::new(version.manifest.rollout);
                 let plugin = self.registry.with_canary(old, Canary { version, trial, content });
                 return Some(Candidate { plugin, content: None, past: Past::IsNew });

@@ -152,7 +152,7 @@ fn subscriber(path: &Path) -> Option<Declared> {
     check_name(name).ok()?;
     match read_regular(path, MANIFEST_BYTES_MAX) {
         Ok(bytes) => Declared::read(name, &String::from_utf8_lossy(&bytes)),
-        Err(_) => path.is_file().then(|| Declared::unreadable(name)),
+        Err(_) => (path.is_file() || path.is_symlink()).then(|| Declared::unreadable(name)),
     }
 }
 

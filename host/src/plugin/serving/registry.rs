@@ -192,6 +192,10 @@ impl Handlers for Registry {
         let serves =
             |plugin: &&Arc<Plugin>| plugin.version.manifest.topics.iter().any(|pattern| pattern.matches(topic));
         let Some(plugin) = set.plugins.iter().find(serves) else { return self.spread(topic, &set) };
+        // A former owner waits for its version that subscribes: the other subscribers would miss what it delivers.
+        if self.declared.load().iter().any(|declared| declared.disowns(&plugin.version.name, topic)) {
+            return None;
+        }
         Some(Route {
             plugin: plugin.version.name.clone(),
             handler: plugin.handler.clone(),

@@ -13,9 +13,9 @@ pub(super) const SPREADER: &str = "(subscribers)";
 
 /// A subscriber by the word of a manifest in the folder. Its plugin may be bad, missing or not loaded yet: its copies
 /// then wait for it, since a message is spread only once.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone)]
 pub(crate) struct Declared {
-    name: String,
+    pub(crate) name: String,
     /// None if they cannot be read.
     subscriptions: Option<Vec<Subscription>>,
     order: Order,
@@ -37,6 +37,11 @@ impl Declared {
         Some(Declared { name: name.into(), subscriptions, order })
     }
 
+    /// Tells whether this manifest ends the ownership of `plugin`, by subscribing to the topic instead.
+    pub(super) fn disowns(&self, plugin: &str, topic: &str) -> bool {
+        self.name == plugin && self.subscriptions.iter().flatten().any(|subscription| subscription.matches(topic))
+    }
+
     /// A manifest that may subscribe to anything, in order.
     pub(crate) fn unreadable(name: &str) -> Declared {
         Declared { name: name.into(), subscriptions: None, order: Order::ByKey { on_dead: OnDead::Block } }
@@ -51,7 +56,9 @@ pub(super) fn spreading(topic: &str, serving: &[&Version], declared: &[Declared]
     let awaited = declared.iter().filter(|declared| match &declared.subscriptions {
         Some(subscriptions) => wants(subscriptions),
         // A copy too many can be discarded, and a missing one cannot be made later.
-        None => serving.iter().all(|version| *version.name != *declared.name),
+        None => {
+            serving.iter().all(|version| *version.name != *declared.name || version.manifest.subscriptions.is_empty())
+        }
     });
     let present = present.map(|version| (&*version.name, version.manifest.order));
     Some(Spreading::to(present.chain(awaited.map(|declared| (&*declared.name, declared.order))), topic))

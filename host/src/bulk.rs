@@ -61,7 +61,7 @@ pub async fn change(
     let (mut most, batch_max) = match selection {
         // All ids go into one statement. A message that was made due is still pending, and a second statement would
         // count it again.
-        Selection::Ids(ids) => (limit.min(ids.len() as u64), u32::MAX),
+        Selection::Ids(ids) | Selection::Found(ids) => (limit.min(ids.len() as u64), u32::MAX),
         Selection::Matching { .. } => (limit, BATCH),
     };
     let mut changed = 0;

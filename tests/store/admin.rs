@@ -21,6 +21,7 @@ on_every_store! {
     a_redriven_message_is_not_expired_at_once
     a_discarded_message_is_dead_and_its_lease_lost
     a_discarded_message_is_redriven_only_if_it_is_asked_for
+    a_discard_of_found_messages_leaves_those_that_wait_no_more
     a_discard_of_all_matching_messages_leaves_running_attempts_alone
     retry_now_makes_a_pending_message_due
     an_overdue_message_keeps_its_place_when_it_is_retried_now
@@ -227,6 +228,16 @@ async fn a_discarded_message_is_redriven_only_if_it_is_asked_for(store: TestStor
 
     let discarded = Selection::Matching { topic: None, reason: Some(Reason::Discarded) };
     assert_eq!(store.admin.redrive(&discarded, 10, Duration::ZERO, Duration::ZERO).await.unwrap(), 2);
+}
+
+async fn a_discard_of_found_messages_leaves_those_that_wait_no_more(store: TestStore) {
+    let found = store.publish(vec![draft(TOPIC); 3]).await;
+    let claims = store.claim(2).await;
+    store.settle_one(&claims[0], dead()).await;
+
+    assert_eq!(store.admin.discard(&Selection::Found(found), 10).await.unwrap(), 1);
+
+    assert_eq!(store.settle_one(&claims[1], Transition::Delivered).await, LeaseStatus::Held);
 }
 
 async fn a_discard_of_all_matching_messages_leaves_running_attempts_alone(store: TestStore) {

@@ -188,7 +188,7 @@ impl Plan {
             if changed + batch.len() as u64 > limit {
                 return Ok(Done { changed, more: true });
             }
-            let ids = Selection::Ids(batch.into());
+            let ids = Selection::Found(batch.into());
             let count = match self.action {
                 Action::Redrive => store.redrive(&ids, BATCH, bulk::times(self.spacing, changed), self.spacing).await,
                 Action::StopRedrive => store.take_back(batch).await,

@@ -243,6 +243,8 @@ pub const KEY_DEPTH_MAX: u64 = 100_000;
 #[derive(Clone, Debug)]
 pub enum Selection {
     Ids(Vec<MessageId>),
+    /// The result of a search. A discard leaves those alone that were claimed or have died since.
+    Found(Vec<MessageId>),
     /// Two empty fields select all messages.
     Matching {
         topic: Option<String>,

@@ -13,7 +13,7 @@ use crate::operator::trial::{Answers, Tried, choose, summary, try_one};
 
 pub async fn trial(global: &Global, args: TryArgs) -> anyhow::Result<()> {
     let terms = args.filters.terms();
-    let terms = if args.dead { terms.with("state", &["dead"]) } else { terms };
+    let terms = if args.dead || terms.values("state").is_empty() { terms.with("state", &["dead"]) } else { terms };
     let query = terms.query().map_err(WrongSettings::one)?;
     let (answers, absent) = match args.live {
         true => (Answers::Live, AbsentSecrets::Missing),

@@ -120,7 +120,7 @@ impl OutboxAdmin for MemoryStore {
         let now = table.now();
         let may = |row: &Row| match selection {
             Selection::Ids(_) => row.state != State::Delivered && (row.state != State::Dead || !is_discarded(row)),
-            Selection::Matching { .. } => matches!(row.state, State::Pending | State::Held),
+            Selection::Found(_) | Selection::Matching { .. } => matches!(row.state, State::Pending | State::Held),
         };
         let discarded = change(&mut table.rows, selection, limit, may, |row| {
             row.state = State::Dead;
@@ -138,7 +138,7 @@ impl OutboxAdmin for MemoryStore {
     async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
         let mut table = self.table();
         let now = table.now();
-        let counts = |row: &Row| matches!(selection, Selection::Ids(_)) || row.available_at > now;
+        let counts = |row: &Row| matches!(selection, Selection::Ids(_) | Selection::Found(_)) || row.available_at > now;
         let may = |row: &Row| row.state == State::Pending && counts(row);
         let changed =
             change(&mut table.rows, selection, limit, may, |row| row.available_at = row.available_at.min(now));
@@ -225,7 +225,7 @@ pub(super) fn is_discarded(row: &Row) -> bool {
 
 fn chosen(selection: &Selection, id: &MessageId, row: &Row) -> bool {
     match selection {
-        Selection::Ids(ids) => ids.contains(id),
+        Selection::Ids(ids) | Selection::Found(ids) => ids.contains(id),
         Selection::Matching { topic, reason } => {
             topic.as_ref().is_none_or(|topic| row.topic == *topic)
                 && reason.is_none_or(|reason| row.reason.as_deref() == Some(reason.as_str()))

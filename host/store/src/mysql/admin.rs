@@ -78,7 +78,7 @@ impl OutboxAdmin for MySql {
                 "phase in ('live', 'held') or phase = 'dead' and not reason <=> 'discarded'",
                 list(["pending", "processing", "held", "dead"]),
             ),
-            Selection::Matching { .. } => {
+            Selection::Found(_) | Selection::Matching { .. } => {
                 ("phase in ('live', 'held') and state <> 'processing'", list(["pending", "held"]))
             }
         };
@@ -96,7 +96,7 @@ impl OutboxAdmin for MySql {
 
     async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
         let waiting = match selection {
-            Selection::Ids(_) => "state = 'pending'",
+            Selection::Ids(_) | Selection::Found(_) => "state = 'pending'",
             Selection::Matching { .. } => {
                 "phase = 'live' and ended_at is null and state = 'pending' and available_at > utc_timestamp(6)"
             }
@@ -217,7 +217,9 @@ impl MySql {
         limit: u32,
     ) -> Result<Sql, StoreError> {
         let (index, selected) = match selection {
-            Selection::Ids(ids) => ("primary", fill!("id in (?1)", list(ids.iter().map(|id| id.0)))),
+            Selection::Ids(ids) | Selection::Found(ids) => {
+                ("primary", fill!("id in (?1)", list(ids.iter().map(|id| id.0))))
+            }
             Selection::Matching { topic, reason } => {
                 let reason = reason.map(|reason| reason.as_str());
                 ("ended", fill!("(?1 is null or topic = ?1) and (?2 is null or reason = ?2)", topic, reason))

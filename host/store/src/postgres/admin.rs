@@ -74,7 +74,7 @@ impl OutboxAdmin for Postgres {
     ) -> Result<u64, StoreError> {
         let (limit, first_ms, spacing_ms) = (i64::from(limit), milliseconds(first_after), milliseconds(spacing));
         let redriven = match selection.clone() {
-            Selection::Ids(ids) => {
+            Selection::Ids(ids) | Selection::Found(ids) => {
                 let (sql, ids) = (AssertSqlSafe(self.sql.redrive_ids.clone()), uuids(&ids));
                 self.change(move || sqlx::query(sql).bind(ids).bind(limit).bind(spacing_ms).bind(first_ms)).await
             }
@@ -97,8 +97,11 @@ impl OutboxAdmin for Postgres {
             .people
             .transact(move |connection| {
                 Box::pin(async move {
+                    let are_named = matches!(selection, Selection::Ids(_));
                     let query = match selection {
-                        Selection::Ids(chosen) => sqlx::query_scalar(ids).bind(uuids(&chosen)),
+                        Selection::Ids(chosen) | Selection::Found(chosen) => {
+                            sqlx::query_scalar(ids).bind(uuids(&chosen)).bind(are_named)
+                        }
                         Selection::Matching { topic, reason } => {
                             sqlx::query_scalar(matching).bind(topic).bind(reason.map(|reason| reason.as_str()))
                         }
@@ -238,7 +241,7 @@ impl Postgres {
     ) -> Result<u64, StoreError> {
         let limit = i64::from(limit);
         match selection.clone() {
-            Selection::Ids(chosen) => {
+            Selection::Ids(chosen) | Selection::Found(chosen) => {
                 let (sql, chosen) = (AssertSqlSafe(ids.to_owned()), uuids(&chosen));
                 self.change(move || sqlx::query(sql).bind(chosen).bind(limit)).await
             }

@@ -79,7 +79,7 @@ impl OutboxAdmin for Sqlite {
     ) -> Result<u64, StoreError> {
         let (limit, first_ms, spacing_ms) = (i64::from(limit), milliseconds(first_after), milliseconds(spacing));
         match selection.clone() {
-            Selection::Ids(ids) => {
+            Selection::Ids(ids) | Selection::Found(ids) => {
                 let (sql, ids) = (AssertSqlSafe(self.sql.redrive_ids.clone()), json(&ids));
                 self.change(move || sqlx::query(sql).bind(ids).bind(limit).bind(spacing_ms).bind(first_ms)).await
             }
@@ -100,8 +100,11 @@ impl OutboxAdmin for Sqlite {
         self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
+                let are_named = matches!(selection, Selection::Ids(_));
                 let query = match selection {
-                    Selection::Ids(chosen) => sqlx::query_scalar(AssertSqlSafe(ids)).bind(json(&chosen)),
+                    Selection::Ids(chosen) | Selection::Found(chosen) => {
+                        sqlx::query_scalar(AssertSqlSafe(ids)).bind(json(&chosen)).bind(are_named)
+                    }
                     Selection::Matching { topic, reason } => {
                         let reason = reason.map(|reason| reason.as_str());
                         sqlx::query_scalar(AssertSqlSafe(matching)).bind(topic).bind(reason)
@@ -237,7 +240,7 @@ impl Sqlite {
     ) -> Result<u64, StoreError> {
         let limit = i64::from(limit);
         match selection.clone() {
-            Selection::Ids(chosen) => {
+            Selection::Ids(chosen) | Selection::Found(chosen) => {
                 let (sql, chosen) = (AssertSqlSafe(ids.to_owned()), json(&chosen));
                 self.change(move || sqlx::query(sql).bind(chosen).bind(limit)).await
             }

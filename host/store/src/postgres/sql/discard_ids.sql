@@ -1,5 +1,5 @@
--- Makes undelivered messages dead: $1 ids, $2 most messages. A message that is being processed loses its lease. A dead
--- letter is left out of later redrives by topic.
+-- Makes undelivered messages dead and returns them: $1 ids, $2 also those that do not wait, $3 most messages.
+-- A message that is being processed loses its lease. A dead letter is left out of later redrives by topic.
 update {table} as m
 set state = 'dead',
     lease_id = null,
@@ -11,9 +11,10 @@ where m.id = any (array(
     from {table} as l
     where l.id = any ($1::uuid[])
         and l.state in ('pending', 'processing', 'held', 'dead')
+        and ($2 or l.state in ('pending', 'held'))
         and (l.state <> 'dead' or l.reason is distinct from 'discarded')
     order by l.id
-    limit $2
+    limit $3
     for update
 ))
     and m.state in ('pending', 'processing', 'held', 'dead')

@@ -1,5 +1,5 @@
--- Makes undelivered messages dead and returns them: ?1 ids as JSON, ?2 most messages. A message that is being processed
--- loses its lease. A dead letter is left out of later redrives by topic.
+-- Makes undelivered messages dead and returns them: ?1 ids as JSON, ?2 also those that do not wait, ?3 most messages.
+-- A message that is being processed loses its lease. A dead letter is left out of later redrives by topic.
 update {table} as m
 set state = 'dead',
     lease_id = null,
@@ -11,8 +11,9 @@ where m.id in (
     from {table} as l
     where l.id in (select value from json_each(?1))
         and l.state in ('pending', 'processing', 'held', 'dead')
+        and (?2 or l.state in ('pending', 'held'))
         and (l.state <> 'dead' or l.reason is not 'discarded')
     order by l.id
-    limit ?2
+    limit ?3
 )
 returning id

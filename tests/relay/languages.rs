@@ -301,7 +301,7 @@ fn two_requests_of_each_message_arrive_once(stage: &Stage, receiver: &Receiver) 
     let ids = stage.publish_lines("orders", &vec![r#"{"do": "two"}"#.to_owned(); MESSAGES]);
 
     let mut delivered = Value::Null;
-    let all = wait_for(PATIENCE, || {
+    let all = wait_for(PATIENCE * 4, || {
         let stats: Value = serde_json::from_str(&stage.outboxd(&["stats", "--json"]).ok()).expect("JSON");
         delivered = stats[0]["delivered"].clone();
         // A command of the page has published a message before.

@@ -89,7 +89,7 @@ fn a_trap_ends_dead_with_reason_trap(stage: Stage) {
 }
 
 fn an_endless_loop_ends_with_reason_cpu(stage: Stage) {
-    assert_eq!(end_of(&stage, r#"{"do":"spin"}"#, "dead")["reason"], "cpu");
+    assert_eq!(end_within("cpu = \"300ms\"", &stage, r#"{"do":"spin"}"#, "dead")["reason"], "cpu");
 }
 
 fn a_call_that_never_ends_ends_with_reason_deadline(stage: Stage) {

@@ -265,7 +265,7 @@ async fn a_producer_that_may_only_insert_wakes_a_relay() {
 #[tokio::test]
 async fn a_role_with_the_rights_that_the_page_names_publishes_in_every_way() {
     const PAGE: &str = include_str!("../../docs/publish.md");
-    let (_, grant) = PAGE.split_once("A role that publishes on PostgreSQL needs `").expect("the sentence");
+    let (_, grant) = PAGE.split_once("`select outbox_publish(…)` | `").expect("the row of PostgreSQL");
     let grant = grant.split('`').next().expect("its end");
     let store = TestStore::postgres().await;
     store

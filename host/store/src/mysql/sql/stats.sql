@@ -43,7 +43,9 @@ from (
         group by topic
         union all
         select topic, 0, 0, 0, 0, 0, null, null, count(*), 0, 0, 0
-        from (select topic from {table} force index (ended) where phase = 'delivered' order by ended_at desc limit ?1) as latest
+        from (
+            select topic from {table} force index (ended) where phase = _binary 'delivered' order by phase desc, ended_at desc limit ?1
+        ) as latest
         group by topic
         union all
         select topic, 0, 0, 0, 0, 0, null, null, count(*) * ?3, 0, 0, 0

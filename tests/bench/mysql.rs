@@ -51,7 +51,7 @@ async fn filled(server: &TestMySql, on_delivered: OnDelivered, messages: u64) ->
 /// The simplest loop on the same table: claim 500, commit, delete them, commit. Answers messages a second.
 async fn raw_loop(outbox: &Outbox, messages: u64) -> f64 {
     const LOCK: &str = "begin; select hex(id), topic, payload from outbox force index (due)
-        where topic = 't0' and phase = _binary 'live' and available_at <= utc_timestamp(6)
+        where topic = _binary 't0' and phase = _binary 'live' and available_at <= utc_timestamp(6)
         order by topic, phase, available_at, id limit 500 for update skip locked";
     const LEASE: &str = "update outbox
         set state = 'processing', attempts = attempts + 1, available_at = utc_timestamp(6) + interval 30 second";

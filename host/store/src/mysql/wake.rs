@@ -10,7 +10,7 @@ use super::literal::Sql;
 use crate::wake::Signal;
 
 /// The pause between two questions. A message waits half of it on average.
-const PAUSE: Duration = Duration::from_millis(60);
+const PAUSE: Duration = Duration::from_millis(80);
 
 /// The pause after an error, and the longest one after a slow answer.
 const PAUSE_MAX: Duration = Duration::from_secs(1);

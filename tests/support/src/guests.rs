@@ -69,7 +69,12 @@ fn component(folder: &str, name: &str) -> PathBuf {
 
 fn build(folder: &str) -> Result<(), String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let output = Command::new(cargo)
+    let mut command = Command::new(cargo);
+    if folder.starts_with("plugins") {
+        // Cargo hashes the wrapper's path into the component.
+        command.env_remove("RUSTC_WORKSPACE_WRAPPER");
+    }
+    let output = command
         .args(["build", "--quiet", "--release", "--locked", "--target", TARGET])
         .arg("--manifest-path")
         .arg(crate::repository().join(folder).join("Cargo.toml"))

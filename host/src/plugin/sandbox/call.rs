@@ -113,7 +113,7 @@ async fn call(
             let (store, plugin) = instance.start(&code.code).await?;
             plugin.outboxd_plugin_handler().call_handle(store, message).await
         };
-        run(work, &bounds).await
+        run(sandbox, work, &bounds).await
     };
     let allowed = deadline.saturating_duration_since(started);
     let has_answered = planted!(33, true, matches!(ended, Ended::Answered(_)));
@@ -134,7 +134,7 @@ async fn try_out(sandbox: &Sandbox, code: &GuestCode, cpu: Arc<CpuMeter>) -> Res
     let bounds = CallBounds { cpu, deadline, stop: CancellationToken::new() };
     let facts = CallFacts { plugin: setup.plugin.clone(), claim: None };
     let mut instance = Instance::new(sandbox, setup, setup.gateway.clone(), facts, bounds.clone());
-    let ended = run(async { instance.start(&code.code).await.map(|_| Ok(())) }, &bounds).await;
+    let ended = run(sandbox, async { instance.start(&code.code).await.map(|_| Ok(())) }, &bounds).await;
     let report = report(&mut instance.store, ended, &bounds, code, setup.limits.deadline);
     instance.dispose();
     match report.verdict.outcome {
@@ -145,7 +145,12 @@ async fn try_out(sandbox: &Sandbox, code: &GuestCode, cpu: Arc<CpuMeter>) -> Res
 
 /// Runs guest code until it ends, its time is up or it is stopped. Its future may be dropped half-way: the store is
 /// dropped after it, and is never used again.
-async fn run(work: impl Future<Output = wasmtime::Result<Result<(), Failure>>>, bounds: &CallBounds) -> Ended {
+async fn run(
+    sandbox: &Sandbox,
+    work: impl Future<Output = wasmtime::Result<Result<(), Failure>>>,
+    bounds: &CallBounds,
+) -> Ended {
+    let _ticking = sandbox.ticker.ticking();
     let work = AssertUnwindSafe(bounds.cpu.measure(work)).catch_unwind();
     tokio::select! {
         // The guest goes first: while it computes, its own interrupt tells more than a drop.

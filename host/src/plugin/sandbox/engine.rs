@@ -1,13 +1,8 @@
-use std::time::Duration;
-
 use tracing::{info, warn};
 use wasmtime::{Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
 
 use crate::plugin::compile::strict_config;
 use crate::plugin::limits::{MEMORIES_MAX, MEMORY_BYTES_MAX, TABLE_ELEMENTS_MAX, TABLES_MAX};
-
-/// The time between two ticks. At each tick a running guest yields its thread, and the host may stop it.
-const EPOCH_TICK: Duration = Duration::from_millis(2);
 
 /// The core instances of one component, adapters and shims included.
 const CORE_INSTANCES_MAX: u32 = 200;
@@ -45,7 +40,6 @@ pub(super) fn guest_engine(pooling: Pooling, slots: usize) -> wasmtime::Result<E
             }
         },
     };
-    start_ticker(&engine)?;
     metrics::gauge!("outboxd_guest_pool").set(if pooled { 1.0 } else { 0.0 });
     info!(pooled, slots, "the sandbox is ready");
     Ok(engine)
@@ -75,22 +69,6 @@ fn pool(slots: u32) -> PoolingAllocationConfig {
         .decommit_batch_size(1)
         .pagemap_scan(Enabled::Auto);
     pool
-}
-
-/// Ticks from a thread of its own, until the engine ends: a task would starve exactly when it is needed.
-fn start_ticker(engine: &Engine) -> wasmtime::Result<()> {
-    let weak = engine.weak();
-    let tick = move || {
-        loop {
-            std::thread::sleep(EPOCH_TICK);
-            match weak.upgrade() {
-                Some(engine) => engine.increment_epoch(),
-                None => return,
-            }
-        }
-    };
-    std::thread::Builder::new().name("epoch".into()).spawn(tick)?;
-    Ok(())
 }
 
 #[cfg(test)]

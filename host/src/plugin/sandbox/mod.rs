@@ -26,6 +26,7 @@ mod sequels;
 mod shared;
 mod sockets;
 mod threads;
+mod ticker;
 mod verdict;
 
 pub(crate) use bindings::outboxd::plugin::messages;

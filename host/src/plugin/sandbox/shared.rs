@@ -13,6 +13,7 @@ use super::engine::{Pooling, guest_engine};
 use super::limiter::MemoryBudget;
 use super::sockets;
 use super::threads::GuestThreads;
+use super::ticker::Ticker;
 use crate::brokers::Brokers;
 use crate::plugin::compile::Compiler;
 use crate::plugin::egress::{
@@ -77,6 +78,7 @@ pub(crate) struct Sandbox {
     /// Permits for idle instances, over all plugins.
     pub(super) idle_instances: Arc<Semaphore>,
     pub(super) threads: GuestThreads,
+    pub(super) ticker: Ticker,
 }
 
 impl Sandbox {
@@ -98,6 +100,7 @@ impl Sandbox {
             idle_connections: Arc::new(Semaphore::new(IDLE_CONNECTIONS_MAX)),
             idle_instances: Arc::new(Semaphore::new(options.slots)),
             threads: GuestThreads::start(threads).map_err(|error| format!("no threads for guests: {error}"))?,
+            ticker: Ticker::start(&engine).map_err(|error| format!("no thread to interrupt guests: {error}"))?,
             engine,
         })
     }

@@ -80,27 +80,13 @@ fn print() {
     assert_eq!(loads("print", &guests::plugin("print"), &[]), Ok(()));
 }
 
-/// The component without the hashes that end the names of its functions: they depend on the folder of the repository.
-fn without_hashes(component: &[u8]) -> Vec<u8> {
-    let mut plain = component.to_vec();
-    for at in 0..plain.len().saturating_sub(19) {
-        if plain[at..].starts_with(b"17h") && plain[at + 3..at + 19].iter().all(u8::is_ascii_hexdigit) {
-            plain[at + 3..at + 19].fill(0);
-        }
-    }
-    plain
-}
-
 #[test]
 fn the_program_embeds_what_the_sources_of_its_plugins_build() {
     for name in ["aws", "broker", "print", "redis", "webhook"] {
         let embedded = std::fs::read(plugins().join(name).with_extension("wasm")).expect("an embedded component");
         let built = std::fs::read(guests::plugin(name)).expect("a component");
 
-        assert!(
-            without_hashes(&embedded) == without_hashes(&built),
-            "plugins/{name}.wasm is older than its source: run tests/build-plugins {name}"
-        );
+        assert!(embedded == built, "plugins/{name}.wasm is older than its source: run tests/build-plugins {name}");
     }
 }
 

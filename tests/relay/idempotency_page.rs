@@ -118,7 +118,9 @@ fn go() {
         let mut command = Command::new(go.join("bin/go"));
         // Debian installs Go modules in a GOPATH.
         command.env("GO111MODULE", "off").env("GOPATH", path).env("GOTOOLCHAIN", "local").env("GOFLAGS", "");
-        command.arg("run").arg(program);
-        command
+        // A first build compiles Go's library, which may take longer than a receiver may take to listen.
+        let built = program.with_extension("");
+        assert!(command.args(["build", "-o"]).arg(&built).arg(program).status().expect("go starts").success());
+        Command::new(built)
     });
 }

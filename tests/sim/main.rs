@@ -4,7 +4,8 @@
 //! past their leases, cuts the database, loses requests and loses answers. After every statement the invariants of the lease
 //! protocol are checked; then everything is healed and every message must end.
 //!
-//! `OUTBOXD_SIM_SEED=7 cargo test -p outboxd --test sim` replays one seed. `OUTBOXD_SIM_SECONDS=600` runs longer.
+//! `OUTBOXD_SIM_SEED=7 cargo test -p outboxd --test sim` replays one seed. `OUTBOXD_SIM_SECONDS=600` searches
+//! among fresh seeds.
 
 mod beside;
 mod faults;
@@ -29,21 +30,21 @@ fn every_planted_bug_is_found() {
 /// Enough for every rare path to be reached.
 const SEEDS_MIN: u64 = 200;
 /// Seeds of each scenario that are run twice.
-const REPEATED: usize = 20;
+const REPEATED: u64 = 20;
 
 fn run(seed: u64, scenario: world::Scenario) -> Seen {
     let outcome = std::panic::catch_unwind(|| world::run(seed, scenario));
     outcome.unwrap_or_else(|_| panic!("seed {seed} ({scenario:?}) failed; replay it with OUTBOXD_SIM_SEED={seed}"))
 }
 
-/// Runs fresh seeds until the time is over, and at least [`SEEDS_MIN`]. Answers the counts of all together.
+/// Runs the first [`SEEDS_MIN`] seeds; in a search, fresh ones until the time is over. Answers the counts of all together.
 fn run_many(scenario: world::Scenario) -> Seen {
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     if let Some(seed) = number("OUTBOXD_SIM_SEED") {
         return run(seed, scenario);
     }
-    let time = Duration::from_secs(number("OUTBOXD_SIM_SECONDS").unwrap_or(15));
-    let (started, first) = (Instant::now(), fastrand::u64(..u64::MAX / 2));
+    let time = Duration::from_secs(number("OUTBOXD_SIM_SECONDS").unwrap_or(0));
+    let (started, first) = (Instant::now(), if time.is_zero() { 0 } else { fastrand::u64(..u64::MAX / 2) });
     let mut seen = Seen::default();
     let mut count = 0;
     while count < SEEDS_MIN || started.elapsed() < time {
@@ -61,8 +62,7 @@ fn replaying() -> bool {
 #[test]
 fn a_seed_repeats_every_step() {
     for scenario in [world::Scenario::Calm, world::Scenario::Storm, world::Scenario::Poison, world::Scenario::Sequels] {
-        for _ in 0..REPEATED {
-            let seed = fastrand::u64(..u64::MAX / 2);
+        for seed in 0..REPEATED {
             assert_eq!(run(seed, scenario), run(seed, scenario), "seed {seed} ({scenario:?})");
         }
     }

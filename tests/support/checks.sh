@@ -7,6 +7,7 @@ export RUSTC_WORKSPACE_WRAPPER="$PWD/tests/support/linted"
 # Tests spend most of their time waiting, so more threads than cores are useful.
 export RUST_TEST_THREADS="${RUST_TEST_THREADS:-$(($(nproc) * 2))}"
 summary=()
+failures=''
 failed=0
 
 # A disk that stands still for seconds fails tests that expect an answer in time. Temporary files are therefore in
@@ -28,10 +29,21 @@ check() {
     summary+=("$(printf '%-7s %4ds  %s' "$result" $((SECONDS - start)) "$name")")
 }
 
+# tested ARGUMENTS…: runs `cargo test`, and keeps the first panics for the summary, since a log may be cut to its end.
+tested() {
+    local log status=0
+    log="$(mktemp)"
+    cargo test --locked --workspace --no-fail-fast "$@" | tee "$log" || status=$?
+    [ $status = 0 ] || failures+="$(grep -a -m 5 -A 2 ' panicked at ' "$log" | cut -c 1-200)"$'\n'
+    rm "$log"
+    return $status
+}
+
 conclude() {
     printf '\n'
     printf '%s\n' "${summary[@]}"
     printf '%-7s %4ds  %s\n' "$([ $failed = 0 ] && echo ok || echo FAILED)" $SECONDS 'in all'
+    printf '%s' "$failures"
     exit $failed
 }
 

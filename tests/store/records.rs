@@ -95,6 +95,9 @@ async fn a_listed_message_tells_its_cause_and_a_whole_one_has_its_large_payload(
 
     assert!(listed.len() == 2 && listed[0].last.is_none());
     assert_eq!(listed[1].cause(), "no answer from a.example");
+    let (sifted, failures) =
+        store.admin.sift_failures(&Search { failed: true, ..Search::default() }, 2, 9).await.unwrap();
+    assert_eq!((sifted.ids, failures.iter().map(|one| one.cause()).collect()), (vec![id], vec![listed[1].cause()]));
     assert_eq!(listed[1].last.as_ref().unwrap().trace_id.as_deref(), Some("4bf9"));
     assert_eq!(listed[1].payload_start, payload.chars().take(200).collect::<String>());
     assert!(store.admin.listed(&[], Extent::CAUSES).await.unwrap().is_empty());

@@ -320,6 +320,8 @@ fn sqlite_and_postgres_have_the_same_statements() {
     for extra in ["vacuum.sql", "vacuum_pages.sql", "settle_delete_keyless.sql", "settle_update_keyless.sql"] {
         assert!(postgres.remove(extra));
     }
+    // SQLite sifts and lists in two statements.
+    assert!(postgres.remove("sift_failures.sql"));
     // SQLite adopts no tables, and has no roles, encodings or sequences.
     for extra in [
         "mend.sql",

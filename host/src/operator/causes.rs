@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use outboxd_store::{Extent, Listed, OutboxAdmin, Search, StoreError};
+use outboxd_store::{Listed, OutboxAdmin, Search, StoreError};
 use serde::Serialize;
 
 use super::activity::Activity;
-use super::find::{self, COUNT_MAX};
+use super::find::{COUNT_MAX, WINDOW};
 use super::terms::UNDELIVERED;
 use super::words::counted;
 use crate::times;
@@ -49,16 +49,18 @@ pub struct Causes {
 
 /// Groups the newest failed messages of `topics`, or of all if none is named.
 pub async fn causes(store: &dyn OutboxAdmin, activity: &Activity, topics: &[String]) -> Result<Causes, StoreError> {
-    let (mut ids, mut more) = (Vec::new(), false);
+    let (mut messages, mut more) = (Vec::new(), false);
     // Dead letters have a window of their own, so that a backlog does not hide them.
     let (waiting, dead) = UNDELIVERED.split_at(UNDELIVERED.len() - 1);
     for states in [dead, waiting] {
         let search = Search { states: states.into(), topics: topics.into(), failed: true, ..Search::default() };
-        let (sifted, _) = find::window(store, &search.into(), None, (COUNT_MAX - ids.len()).max(WAITING_MIN)).await?;
+        let limit = (COUNT_MAX - messages.len()).max(WAITING_MIN);
+        let (sifted, listed) = store.sift_failures(&search, WINDOW, limit as u32).await?;
         more |= sifted.stopped_at.is_some();
-        ids.extend(sifted.ids);
+        messages.extend(listed);
     }
-    Ok(Causes { groups: group(activity, &store.listed(&ids, Extent::CAUSES).await?), more })
+    messages.sort_by(|a, b| b.summary.id.cmp(&a.summary.id));
+    Ok(Causes { groups: group(activity, &messages), more })
 }
 
 /// The number of waiting messages that are grouped however many dead letters there are.

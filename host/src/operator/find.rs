@@ -13,7 +13,7 @@ use super::words::{counted, number};
 /// The messages that one search for text examines.
 const TEXT_WINDOW: u32 = 20_000;
 /// The messages that any other search examines.
-const WINDOW: u32 = 50_000;
+pub(super) const WINDOW: u32 = 50_000;
 /// The greatest exact count.
 pub const COUNT_MAX: usize = 10_000;
 
@@ -105,7 +105,7 @@ pub async fn count(store: &dyn OutboxAdmin, query: &Query) -> Result<Count, Stor
 }
 
 /// Searches the window behind `after`, and answers the window's size too. The search may stop at `enough` matches.
-pub(super) async fn window(
+async fn window(
     store: &dyn OutboxAdmin,
     query: &Query,
     after: Option<MessageId>,
@@ -120,9 +120,8 @@ pub(super) async fn window(
     if query.causes.is_empty() && !query.redriven {
         return Ok((store.sift(&search, size, enough.min(size as usize) as u32).await?, size));
     }
-    let mut sifted = store.sift(&search, size, COUNT_MAX as u32).await?;
+    let (mut sifted, mut listed) = store.sift_failures(&search, size, COUNT_MAX as u32).await?;
     let size = if sifted.ids.len() == COUNT_MAX { COUNT_MAX as u32 } else { size };
-    let mut listed = store.listed(&sifted.ids, Extent::CAUSES).await?;
     listed.retain(|message| !query.redriven || message.is_redriven());
     listed.retain(|message| query.causes.is_empty() || query.causes.contains(&message.cause()));
     sifted.ids = listed.iter().filter_map(|message| message.summary.id.parse().ok().map(MessageId)).collect();

@@ -253,7 +253,7 @@ pub enum Selection {
 }
 
 /// A message without its payload. Times are milliseconds since the epoch; ages and waits are on the database's clock.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct MessageSummary {
     pub id: String,
     pub topic: String,
@@ -285,7 +285,7 @@ pub struct MessageDetail {
 }
 
 /// One attempt, as the row's `history` keeps it.
-#[derive(Clone, Debug, Serialize, serde::Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, serde::Deserialize)]
 pub struct HistoryEntry {
     /// The time of the settle: milliseconds since the epoch, on the database's clock.
     pub at_ms: i64,

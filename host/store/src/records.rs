@@ -17,6 +17,19 @@ pub trait OutboxRecords: Send + Sync {
     /// Examines the newest `window` messages in the scope of `search`, and answers at most `limit` that match.
     async fn sift(&self, search: &Search, window: u32, limit: u32) -> Result<Sifted, StoreError>;
 
+    /// Sifts, and loads the matches. They need only have id, topic, state and the start of their error, and to answer
+    /// [`Listed::cause`] and [`Listed::is_redriven`].
+    async fn sift_failures(
+        &self,
+        search: &Search,
+        window: u32,
+        limit: u32,
+    ) -> Result<(Sifted, Vec<Listed>), StoreError> {
+        let sifted = self.sift(search, window, limit).await?;
+        let listed = self.listed(&sifted.ids, Extent::CAUSES).await?;
+        Ok((sifted, listed))
+    }
+
     /// Loads those of the messages that exist, newest first.
     async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError>;
 

@@ -3,27 +3,41 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use outboxd_core::{Checkpoint, MessageId};
 use sqlx::postgres::PgRow;
-use sqlx::{AssertSqlSafe, FromRow};
+use sqlx::{AssertSqlSafe, FromRow, Row as _};
+use uuid::Uuid;
 
 use super::Postgres;
 use super::admin::{Query, uuids};
 use crate::record_rows::{self, InterventionRow, ListedRow};
-use crate::row::DetailRow;
+use crate::row::{DetailRow, count};
 use crate::tallies::TALLIES_MAX;
+use crate::text::Text;
 use crate::{
-    Extent, Intervention, Listed, MessageDetail, OutboxRecords, Period, Search, Sifted, StoreError, Tallies, Tally,
+    Extent, HistoryEntry, Intervention, Listed, MessageDetail, MessageSummary, OutboxRecords, Period, Search, Sifted,
+    StoreError, Tallies, Tally,
 };
 
 #[async_trait]
 impl OutboxRecords for Postgres {
     async fn sift(&self, search: &Search, window: u32, limit: u32) -> Result<Sifted, StoreError> {
-        let query = query(&self.sql.sift).bind(i64::from(window)).bind(i64::from(limit)).bind(search.is_wide());
-        let query = query.bind(search.state_words()).bind(search.ids.start()).bind(search.ids.end());
-        let time_ms = Some(&search.time_ms).filter(|time_ms| **time_ms != Search::ALWAYS);
-        let query = query.bind(time_ms.map(|time_ms| time_ms.start)).bind(search.time_ms.end);
-        let query = query.bind(&search.topics).bind(&search.keys).bind(search.reason_words());
-        let query = query.bind(search.headers_json()).bind(&search.text).bind(&search.id_end).bind(search.failed);
+        let query = sifting(&self.sql.sift, search, window, limit);
         Ok(record_rows::sifted(self.rows(query).await?, window, limit))
+    }
+
+    async fn sift_failures(
+        &self,
+        search: &Search,
+        window: u32,
+        limit: u32,
+    ) -> Result<(Sifted, Vec<Listed>), StoreError> {
+        let sql = self.sql.sift_failures.replacen("{sift}", &self.sql.sift, 1).into();
+        let rows: Vec<FailureRow> =
+            self.rows(sifting(&sql, search, window, limit).bind(Extent::CAUSES.error_chars)).await?;
+        let sifted = record_rows::sifted(rows.iter().map(|row| row.sifted), window, limit);
+        let matches =
+            rows.into_iter().filter_map(|FailureRow { sifted: (.., matches), listed }| matches.then_some(listed));
+        let listed = matches.take(sifted.ids.len()).collect();
+        Ok((sifted, listed))
     }
 
     async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError> {
@@ -70,6 +84,45 @@ impl OutboxRecords for Postgres {
 
 fn query(sql: &Arc<str>) -> Query {
     sqlx::query(AssertSqlSafe(sql.clone()))
+}
+
+fn sifting(sql: &Arc<str>, search: &Search, window: u32, limit: u32) -> Query {
+    let query = query(sql).bind(i64::from(window)).bind(i64::from(limit)).bind(search.is_wide());
+    let query = query.bind(search.state_words()).bind(search.ids.start()).bind(search.ids.end());
+    let time_ms = Some(&search.time_ms).filter(|time_ms| **time_ms != Search::ALWAYS);
+    let query = query.bind(time_ms.map(|time_ms| time_ms.start)).bind(search.time_ms.end);
+    let query = query.bind(&search.topics).bind(&search.keys).bind(search.reason_words());
+    query.bind(search.headers_json()).bind(&search.text).bind(&search.id_end).bind(search.failed)
+}
+
+/// A row of sift_failures.sql.
+struct FailureRow {
+    sifted: (Uuid, i64, bool),
+    listed: Listed,
+}
+
+impl FromRow<'_, PgRow> for FailureRow {
+    fn from_row(row: &PgRow) -> sqlx::Result<Self> {
+        let text = |column: usize| row.try_get::<Option<Text>, _>(column).map(|text| text.map(String::from));
+        let sifted: (Uuid, i64, bool) = FromRow::from_row(row)?;
+        let summary = MessageSummary {
+            id: sifted.0.to_string(),
+            topic: text(3)?.unwrap_or_default(),
+            state: text(4)?.unwrap_or_default(),
+            attempts: count(row.try_get(5)?),
+            reason: text(6)?,
+            last_error: text(7)?,
+            ..MessageSummary::default()
+        };
+        let last = HistoryEntry {
+            result: text(8)?.unwrap_or_default(),
+            http_status: text(9)?.and_then(|status| status.parse().ok()),
+            request: text(10)?,
+            unanswered: row.try_get::<Option<bool>, _>(11)? == Some(true),
+            ..HistoryEntry::default()
+        };
+        Ok(FailureRow { sifted, listed: Listed { summary, last: Some(last), payload_start: String::new() } })
+    }
 }
 
 impl Postgres {

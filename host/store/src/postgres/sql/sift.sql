@@ -3,10 +3,11 @@
 -- greatest id, $7 and $8 since (null: any time) and until, $9 topics, $10 keys, $11 reasons, $12 headers, $13 text, $14 end
 -- of the id, $15 only failed ones.
 -- Each branch of the scope repeats the condition of its index. Payloads are compared outside, in the window alone.
-select e.id, e.place, e.matches
+select e.id, e.place, e.matches, e.tid
 from (
     select
         m.id,
+        m.tid,
         row_number() over (order by m.id desc rows unbounded preceding) as place,
         (
             m.state = any ($4::text[])
@@ -28,7 +29,7 @@ from (
             ))
         ) is true as matches
     from (
-        select s.id, s.state, s.topic, s.key, s.dedup_key, s.reason, s.last_error, s.headers, s.payload
+        select s.ctid as tid, s.id, s.state, s.topic, s.key, s.dedup_key, s.reason, s.last_error, s.headers, s.payload
         from {table} as s
         where s.id between $5 and $6
             and (

@@ -1,0 +1,27 @@
+-- The rows of sift.sql, each with the facts of its latest failure: $16 most characters of an error. listed.sql would
+-- look each of thousands of ids up again.
+select
+    e.id,
+    e.place,
+    e.matches,
+    m.topic,
+    m.state::text,
+    coalesce(m.attempts, 0)::bigint,
+    m.reason,
+    left(m.last_error, $16::integer),
+    m.entry ->> 'result',
+    m.entry ->> 'http_status',
+    m.entry ->> 'request',
+    m.entry -> 'unanswered' = 'true'
+from (
+    {sift}
+) as e
+-- The offset makes the server unpack the history only once.
+cross join lateral (
+    select o.topic, o.state, o.attempts, o.reason, o.last_error, o.history -> -1 as entry
+    from {table} as o
+    where o.ctid = e.tid
+        and o.id is not distinct from e.id
+    offset 0
+) as m
+order by e.id desc

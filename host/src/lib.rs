@@ -3,6 +3,7 @@
 //! In layers, from the seam upwards; `ARCHITECTURE.md` follows one message through them.
 
 pub mod handler;
+mod input;
 mod outage;
 pub mod process;
 pub mod times;

@@ -26,3 +26,10 @@ create table if not exists {tallies} (
     waited_ms integer not null,
     primary key (slot_ms, slot, topic, cause)
 ) without rowid;
+
+-- Relays hold topics and keys in memory. The other databases bound them by their indexes.
+create trigger if not exists {names_trigger} after insert on {table_unqualified}
+when length(cast(new.topic as blob)) > 1048576 or length(cast(new.key as blob)) > 1048576
+begin
+    select raise(abort, 'the topic and the key of an outbox message may have 1 MiB each');
+end;

@@ -58,6 +58,20 @@ fn an_oversize_payload_is_refused_at_publish(stage: Stage) {
     assert!(complaint.contains("1048578 bytes") && complaint.contains("1048576"), "{complaint}");
 }
 
+#[test]
+fn a_byte_order_mark_is_no_part_of_a_payload() {
+    let stage = Stage::sqlite();
+    std::fs::write(stage.path().join("marked.json"), "\u{feff}[1]").expect("written");
+
+    let from_file = stage.outboxd(&["publish", "orders", "--file", "marked.json"]).ok();
+    let from_lines = stage.publish_lines("orders", &["\u{feff}[1]\r\n".into()]);
+
+    let clean = stage.show(&stage.publish("orders", "[1]"));
+    for id in [from_file.trim(), &from_lines[0]] {
+        assert_eq!(stage.show(id)["payload"], clean["payload"]);
+    }
+}
+
 /// Finds the log line about a bad file in the plugins folder, while the relay delivers with a good plugin.
 fn complaint_about(name: &str, content: &[u8]) -> String {
     let stage = Stage::sqlite();

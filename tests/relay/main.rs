@@ -26,6 +26,7 @@ mod night;
 mod on_call;
 mod operations;
 mod outcomes;
+mod oversize;
 mod page;
 mod plugin_folder;
 mod plugin_list;

@@ -74,6 +74,7 @@ pub async fn sqlite_plan(connection: &mut SqliteConnection, text: &str, binds: u
     let sql = format!(
         "explain query plan {}",
         text.replace("{table}", "main.outbox")
+            .replace("{headers_bytes_max}", &outboxd_core::HEADERS_BYTES_MAX.to_string())
             .replace("{table_unqualified}", "outbox")
             .replace("{control}", "main.outbox_control")
             .replace("{keys}", "main.outbox_keys")

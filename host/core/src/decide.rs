@@ -1,6 +1,8 @@
 use std::time::Duration;
 
-use crate::{Attempt, Blame, Claim, Jitter, Outcome, Payload, Reason, RetryPolicy, Transition, planted};
+use crate::{
+    Attempt, Blame, Claim, HEADERS_BYTES_MAX, Jitter, Outcome, Payload, Reason, RetryPolicy, Transition, planted,
+};
 
 /// Decides whether a claimed message may be handed to a plugin at all. A refused message is settled dead before any
 /// plugin runs. `max_lapses` lost leases make a message `crashed`.
@@ -13,8 +15,12 @@ pub fn admit(claim: &Claim, policy: &RetryPolicy, max_lapses: u32) -> Result<(),
     if claim.expired {
         return refused(Reason::Expired, "expired before it could be delivered".into());
     }
-    if let Payload::TooLarge { bytes } = claim.message.payload {
+    if let Payload::TooLarge { bytes: bytes @ 1.. } = claim.message.payload {
         return refused(Reason::TooLarge, format!("the payload has {bytes} bytes, more than payload_max"));
+    }
+    if claim.message.payload == Payload::HEADERS_TOO_LARGE {
+        let mib = HEADERS_BYTES_MAX >> 20;
+        return refused(Reason::TooLarge, format!("the headers have more than {mib} MiB, and more than payload_max"));
     }
     if claim.attempt.0 > policy.max_attempts {
         return refused(Reason::Exhausted, format!("all {} attempts are spent", policy.max_attempts));

@@ -38,7 +38,10 @@ pub use database_url::{DatabaseKind, check_mysql_url, postgres_url};
 pub use decide::{admit, decide};
 pub use follow_up::{Draft, FollowUp, ORIGINAL_HEADER};
 pub use health::{Admission, Health};
-pub use limits::{ERROR_BYTES_MAX, HISTORY_ENTRIES_MAX, LAPSED_ERROR, MAX_LAPSES_DEFAULT, PAYLOAD_BYTES_MAX_DEFAULT};
+pub use limits::{
+    ERROR_BYTES_MAX, HEADERS_BYTES_MAX, HISTORY_ENTRIES_MAX, LAPSED_ERROR, MAX_LAPSES_DEFAULT,
+    PAYLOAD_BYTES_MAX_DEFAULT,
+};
 pub use message::{Message, MessageId, Payload};
 pub use mounts::network_share;
 pub use order::{OnDead, Order};

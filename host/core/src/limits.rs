@@ -12,3 +12,6 @@ pub const LAPSED_ERROR: &str = "a lease was lost without a result";
 
 /// The default of `payload_max`: a larger payload is refused at publish, and dead as `too-large` at claim. Bytes.
 pub const PAYLOAD_BYTES_MAX_DEFAULT: u64 = 1 << 20;
+
+/// A message whose headers are larger than this and than `payload_max` is dead as `too-large` at claim. Bytes of JSON.
+pub const HEADERS_BYTES_MAX: u64 = 4 << 20;

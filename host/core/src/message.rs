@@ -43,6 +43,9 @@ pub enum Payload {
 }
 
 impl Payload {
+    /// Stands for the payload of a message whose headers stayed in the database. No real payload of 0 bytes is too large.
+    pub const HEADERS_TOO_LARGE: Payload = Payload::TooLarge { bytes: 0 };
+
     /// The bytes; empty if they stayed in the database.
     pub fn as_bytes(&self) -> &[u8] {
         match self {

@@ -7,6 +7,8 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
 
+use crate::input::{self, SETTINGS_BYTES_MAX};
+
 /// The PEM files for a broker's TLS.
 #[derive(Clone, Debug, Default)]
 pub struct TlsFiles {
@@ -56,7 +58,7 @@ impl TlsFiles {
 }
 
 fn text(path: &Path) -> Result<String, String> {
-    std::fs::read_to_string(path).map_err(|error| format!("cannot read {path:?}: {error}"))
+    input::text_file(path, SETTINGS_BYTES_MAX).map_err(|error| format!("cannot read {path:?}: {error}"))
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {

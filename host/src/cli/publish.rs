@@ -1,6 +1,6 @@
 //! `outboxd publish`: publishes messages by hand.
 
-use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Seek as _, Write as _};
+use std::io::{self, BufRead as _, BufReader, BufWriter, Seek as _, Write as _};
 use std::path::Path;
 
 use anyhow::{Context as _, anyhow};
@@ -11,9 +11,12 @@ use super::args::PublishArgs;
 use super::options::Global;
 use super::{outbox, output, settings};
 use crate::config::Config;
+use crate::input::{self, without_bom};
 
 /// Most lines that are in memory at once.
 const BATCH: usize = 1000;
+/// A batch ends early when it has this size. Bytes.
+const BATCH_BYTES: usize = 8 << 20;
 
 pub async fn publish(global: &Global, args: PublishArgs) -> anyhow::Result<()> {
     let config = settings::load_plain(global)?;
@@ -21,7 +24,7 @@ pub async fn publish(global: &Global, args: PublishArgs) -> anyhow::Result<()> {
     if args.lines {
         return lines(&config, &args).await;
     }
-    let messages = vec![message(&args, payload(&args)?)];
+    let messages = vec![message(&args, payload(&args, config.payload_max)?)];
     let published = outboxd_client::standalone::publish(&config.database, &config.table, config.payload_max, messages);
     let published = published.await.map_err(without_table).with_context(|| outbox::described(&config))?;
     if args.json {
@@ -66,11 +69,15 @@ fn message(args: &PublishArgs, payload: String) -> NewMessage {
 /// the lines are read and checked before the transaction begins, which would keep others waiting, and the ids are shown
 /// when it has committed.
 async fn lines(config: &Config, args: &PublishArgs) -> anyhow::Result<()> {
-    let mut payloads = BufReader::new(checked_lines()?).lines();
+    let mut payloads = BufReader::new(checked_lines(config.payload_max)?).lines();
     let mut answers = BufWriter::new(unnamed_file()?);
     let next = || {
-        let batch: io::Result<Vec<String>> = payloads.by_ref().take(BATCH).collect();
-        let batch: Vec<NewMessage> = batch.map_err(broken_file)?.into_iter().map(|line| message(args, line)).collect();
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        while batch.len() < BATCH && bytes < BATCH_BYTES {
+            let Some(line) = payloads.next().transpose().map_err(broken_file)? else { break };
+            bytes += line.len();
+            batch.push(message(args, line));
+        }
         Ok(Some(batch).filter(|batch| !batch.is_empty()))
     };
     let mut is_first = true;
@@ -103,14 +110,16 @@ fn element(published: &Published) -> String {
 }
 
 /// Copies the lines of standard input that are not empty into a file. Fails on the first that is not JSON.
-fn checked_lines() -> anyhow::Result<std::fs::File> {
+fn checked_lines(payload_max: u64) -> anyhow::Result<std::fs::File> {
     let mut checked = BufWriter::new(unnamed_file()?);
-    for (line, number) in io::stdin().lock().lines().zip(1..) {
-        let line = line.context("cannot read standard input")?;
+    let lines = std::iter::from_fn(|| input::line(io::stdin().lock(), payload_max).transpose());
+    for (line, number) in lines.zip(1..) {
+        let line = line.map_err(|error| unread(&format!("line {number} of standard input"), &error, payload_max))?;
+        let line = without_bom(&line);
         if line.trim().is_empty() {
             continue;
         }
-        serde_json::from_str::<serde::de::IgnoredAny>(&line)
+        serde_json::from_str::<serde::de::IgnoredAny>(line)
             .with_context(|| format!("line {number} of standard input is not JSON; nothing was published"))?;
         writeln!(checked, "{line}").map_err(broken_file)?;
     }
@@ -132,21 +141,29 @@ fn broken_file(error: io::Error) -> PublishError {
     ))
 }
 
-fn payload(args: &PublishArgs) -> anyhow::Result<String> {
+fn payload(args: &PublishArgs, payload_max: u64) -> anyhow::Result<String> {
     match (&args.payload, &args.file) {
         (Some(payload), _) => Ok(payload.clone()),
-        (None, Some(file)) => read(file),
+        (None, Some(file)) => read(file, payload_max),
         (None, None) => {
             Err(settings::WrongSettings::one("say what to publish: --payload JSON, --file FILE or --lines"))
         }
     }
 }
 
-fn read(path: &Path) -> anyhow::Result<String> {
-    if path == Path::new("-") {
-        let mut text = String::new();
-        std::io::stdin().read_to_string(&mut text).context("cannot read standard input")?;
-        return Ok(text);
+fn read(path: &Path, payload_max: u64) -> anyhow::Result<String> {
+    let (source, text) = match path == Path::new("-") {
+        true => ("standard input".into(), input::stream(io::stdin(), payload_max).and_then(input::text)),
+        false => (format!("{path:?}"), input::text_file(path, payload_max)),
+    };
+    Ok(without_bom(&text.map_err(|error| unread(&source, &error, payload_max))?).to_owned())
+}
+
+fn unread(source: &str, error: &io::Error, payload_max: u64) -> anyhow::Error {
+    match error.kind() {
+        io::ErrorKind::FileTooLarge => anyhow!(
+            "cannot publish {source}: {error} (payload_max is {payload_max}); store the data elsewhere and publish a reference to it"
+        ),
+        _ => anyhow!("cannot read {source}: {error}"),
     }
-    std::fs::read_to_string(path).with_context(|| format!("cannot read {path:?}"))
 }

@@ -13,6 +13,7 @@ use outboxd_store::{OnDelivered, StoreOptions, TableName};
 use super::options::Global;
 use crate::brokers::{BrokerOptions, Brokers, Route};
 use crate::config::{self, Config, Environment, Overrides, Purpose};
+use crate::input::{self, SETTINGS_BYTES_MAX};
 use crate::plugin::egress::AddressGuard;
 use crate::plugin::{Compiler, PluginOptions, SandboxOptions};
 use crate::toml_reader::ConfigError;
@@ -53,7 +54,7 @@ pub fn load(global: &Global, mut overrides: Overrides, purpose: Purpose) -> anyh
     overrides.database = global.database.clone();
     overrides.table = global.table.clone();
     let path = global.config.clone().unwrap_or_else(|| PathBuf::from("outboxd.toml"));
-    let text = match std::fs::read_to_string(&path) {
+    let text = match input::text_file(&path, SETTINGS_BYTES_MAX) {
         Ok(text) => Some(text),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound && global.config.is_none() => None,
         Err(error) => return Err(WrongSettings::one(format!("cannot read {path:?}: {error}"))),

@@ -14,6 +14,7 @@ use super::database_name::whole_name;
 use super::options::Global;
 use super::{outbox, output, relay_api, settings};
 use crate::config::{Config, Overrides, Purpose};
+use crate::input::{self, SETTINGS_BYTES_MAX};
 use crate::plugin::is_plugin;
 use crate::toml_reader::Reader;
 
@@ -69,7 +70,7 @@ fn routed_topics(folder: &Path) -> Vec<TopicPattern> {
 
 fn topics_of(component: &Path) -> Vec<TopicPattern> {
     let Some(stem) = component.file_stem().and_then(|stem| stem.to_str()) else { return vec![] };
-    let manifest = std::fs::read_to_string(component.with_extension("toml")).unwrap_or_default();
+    let manifest = input::text_file(component.with_extension("toml"), SETTINGS_BYTES_MAX).unwrap_or_default();
     let written = Reader::parse(stem, &manifest).ok().and_then(|reader| reader.strings("topics"));
     let topics = written.unwrap_or_else(|| vec![stem.to_owned()]);
     topics.iter().filter_map(|topic| TopicPattern::parse(topic).ok()).collect()

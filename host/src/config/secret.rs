@@ -1,10 +1,9 @@
 //! Reads secrets, which stand in the environment or in files, never in the configuration itself.
 
-use std::path::Path;
-
 use secrecy::{ExposeSecret, SecretString};
 
 use super::environment::Environment;
+use crate::input::{self, SETTINGS_BYTES_MAX};
 use crate::plugin::Secrets;
 use crate::toml_reader::Reader;
 
@@ -29,7 +28,7 @@ pub(super) fn secret(reader: &Reader, key: &str, environment: &Environment) -> O
             }
             value.filter(|value| !value.is_empty()).map(SecretString::from)
         }
-        (None, Some(path)) => match std::fs::read_to_string(Path::new(&path)) {
+        (None, Some(path)) => match input::text_file(&path, SETTINGS_BYTES_MAX) {
             Ok(text) if text.trim_end_matches(['\r', '\n']).is_empty() => {
                 table.error("file", format!("{path:?} is empty"));
                 None
@@ -55,7 +54,9 @@ pub(super) fn secret_at_hand(reader: &Reader, key: &str, environment: &Environme
     let table = reader.table(key)?;
     let value = match (table.string("env"), table.string("file")) {
         (Some(name), _) => environment.get(&name),
-        (None, path) => std::fs::read_to_string(path?).ok().map(|text| text.trim_end_matches(['\r', '\n']).to_owned()),
+        (None, path) => {
+            input::text_file(path?, SETTINGS_BYTES_MAX).ok().map(|text| text.trim_end_matches(['\r', '\n']).to_owned())
+        }
     };
     value.filter(|value| !value.is_empty()).map(SecretString::from)
 }

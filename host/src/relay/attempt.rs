@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_core::{
-    AttemptRecord, Blame, Called, Claim, Held, Jitter, Order, Outcome, Payload, Reason, Rest, RestCause, RetryPolicy,
+    AttemptRecord, Blame, Called, Claim, Held, Jitter, Order, Outcome, Reason, Rest, RestCause, RetryPolicy,
     Settlement, Transition, admit, decide, one_line, planted, rest,
 };
 use outboxd_store::OutboxStore;
@@ -106,10 +106,8 @@ impl Attempts {
         alone: Option<OwnedSemaphorePermit>,
     ) {
         let lease = self.leases.hold(&claim, asked);
-        let payload_bytes = match &claim.message.payload {
-            Payload::Bytes(bytes) => bytes.len(),
-            Payload::TooLarge { .. } => 0,
-        };
+        let headers = claim.message.headers.iter().map(|(name, value)| name.len() + value.len());
+        let message_bytes = claim.message.payload.as_bytes().len() + headers.sum::<usize>();
         let taken = Taken { claim: Arc::new(claim), asked, lease, alone };
         let topic = &taken.claim.message.topic;
         let route = routes.entry(topic.clone()).or_insert_with_key(|topic| self.handlers.route(topic));
@@ -122,7 +120,7 @@ impl Attempts {
             });
             return;
         };
-        match self.plugins.add(taken, payload_bytes, route) {
+        match self.plugins.add(taken, message_bytes, route) {
             Added::Begins(taken, caller) => {
                 let calls = self.clone().call_in_turn(taken, route.clone(), caller);
                 match route.handler.threads() {

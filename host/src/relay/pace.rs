@@ -11,7 +11,7 @@ const AHEAD: Duration = Duration::from_millis(50);
 /// Messages that a relay has claimed ahead, at most.
 pub const AHEAD_MAX: usize = 2048;
 
-/// Payload bytes that one plugin has claimed ahead, at most, if they are no larger than the largest of late.
+/// Bytes of payloads and headers that one plugin has claimed ahead, at most, if they are no larger than the largest of late.
 const AHEAD_BYTES_MAX: usize = 8 << 20;
 
 /// A new plugin counts as quick before [`AHEAD`] is over if each of its calls has ended this many messages: a backlog would go by
@@ -26,17 +26,17 @@ const CLAIM_MIN: usize = 512;
 pub struct Pace {
     since: Instant,
     ended: usize,
-    payload_bytes_max: usize,
+    message_bytes_max: usize,
     ahead: usize,
 }
 
 impl Pace {
     pub fn new(now: Instant) -> Self {
-        Pace { since: now, ended: 0, payload_bytes_max: 1, ahead: 0 }
+        Pace { since: now, ended: 0, message_bytes_max: 1, ahead: 0 }
     }
 
-    pub fn claimed(&mut self, payload_bytes: usize) {
-        self.payload_bytes_max = self.payload_bytes_max.max(payload_bytes);
+    pub fn claimed(&mut self, message_bytes: usize) {
+        self.message_bytes_max = self.message_bytes_max.max(message_bytes);
     }
 
     /// A call ended. A message that is given back without one says nothing about the pace.
@@ -51,10 +51,10 @@ impl Pace {
         let is_quick_at_once = self.ahead == 0 && self.ended >= QUICK_AT_ONCE * concurrency && !elapsed.is_zero();
         if elapsed >= AHEAD || is_quick_at_once {
             let ended = self.ended as f64 * (AHEAD.as_secs_f64() / elapsed.as_secs_f64());
-            self.ahead = (ended as usize).min(AHEAD_MAX).min(AHEAD_BYTES_MAX / self.payload_bytes_max);
+            self.ahead = (ended as usize).min(AHEAD_MAX).min(AHEAD_BYTES_MAX / self.message_bytes_max);
             // A large payload is forgotten slowly, half of it in seven seconds: the next one may not be far.
-            let remembered = self.payload_bytes_max - self.payload_bytes_max.div_ceil(200);
-            (self.since, self.ended, self.payload_bytes_max) = (now, 0, remembered.max(1));
+            let remembered = self.message_bytes_max - self.message_bytes_max.div_ceil(200);
+            (self.since, self.ended, self.message_bytes_max) = (now, 0, remembered.max(1));
         }
         if self.ahead > concurrency { self.ahead } else { 0 }
     }
@@ -72,17 +72,17 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     /// How many messages a new plugin with eight calls may have ahead when it has ended this many in this time.
-    fn ahead(ended: usize, elapsed: Duration, payload_bytes: usize) -> usize {
+    fn ahead(ended: usize, elapsed: Duration, message_bytes: usize) -> usize {
         let began = Instant::now();
         let mut pace = Pace::new(began);
-        pace.claimed(payload_bytes);
+        pace.claimed(message_bytes);
         (0..ended).for_each(|_| pace.call_ended());
         pace.ahead(8, began + elapsed)
     }
 
     #[test]
     fn a_plugin_has_ahead_what_it_ends_in_50_ms() {
-        for (what, ended, elapsed, payload_bytes, expected) in [
+        for (what, ended, elapsed, message_bytes, expected) in [
             ("a quick plugin", 100, AHEAD, 150, 100),
             ("a quick plugin that was measured for longer", 100, AHEAD * 2, 150, 50),
             ("more than the relay may have ahead", 10_000, AHEAD, 150, AHEAD_MAX),
@@ -93,7 +93,7 @@ mod tests {
             ("not quite four messages a call, early", 31, AHEAD / 10, 150, 0),
             ("four messages a call, early", 32, AHEAD / 10, 150, 320),
         ] {
-            assert_eq!(ahead(ended, elapsed, payload_bytes), expected, "{what}");
+            assert_eq!(ahead(ended, elapsed, message_bytes), expected, "{what}");
         }
     }
 

@@ -59,7 +59,7 @@ impl<Message> Plugins<Message> {
     }
 
     /// Adds a message to the route's plugin.
-    pub fn add(self: &Arc<Self>, message: Message, payload_bytes: usize, route: &Route) -> Added<Message> {
+    pub fn add(self: &Arc<Self>, message: Message, message_bytes: usize, route: &Route) -> Added<Message> {
         let now = Instant::now();
         let mut plugins = self.plugins.lock();
         let plugin = plugins.entry(route.plugin.clone()).or_insert_with(|| Plugin::new(now));
@@ -69,7 +69,7 @@ impl<Message> Plugins<Message> {
         if let Some((bucket, _)) = &mut plugin.allowance {
             bucket.take();
         }
-        plugin.pace.claimed(payload_bytes);
+        plugin.pace.claimed(message_bytes);
         if plugin.callers < plugin.concurrency {
             plugin.callers += 1;
             let caller = Caller { plugins: self.clone(), plugin: route.plugin.clone(), has_ended: false };

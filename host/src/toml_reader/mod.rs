@@ -177,8 +177,11 @@ impl Reader {
 
 /// Finds the candidate that looks most like `word`, if one is similar enough.
 pub fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let far = (word.chars().count() / 3).max(2);
+    let length = word.chars().count();
+    let far = (length / 3).max(2);
     candidates
+        // The comparison takes memory by the product of both lengths.
+        .filter(|candidate| length <= candidate.len() + far)
         .map(|candidate| (strsim::damerau_levenshtein(&word.to_lowercase(), candidate), candidate))
         .filter(|(distance, candidate)| *distance <= far && *distance < candidate.chars().count())
         .min()

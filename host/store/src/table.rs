@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use outboxd_core::{TableName, backquoted, quoted};
+use outboxd_core::{HEADERS_BYTES_MAX, TableName, backquoted, quoted};
 
 /// The values of the `{braces}` in statements: the quoted names of the table and its companions. Put in once, at the
 /// start.
@@ -42,7 +42,7 @@ impl Names {
         for part in ["topic_check", "key_check", "dedup_key_check", "payload_check", "headers_check", "row_check"] {
             values.push((part, backquoted(&table.derived(part))));
         }
-        Names { values }
+        Names::with_limits(values)
     }
 
     /// Names for SQLite, whose only schema is `main`.
@@ -88,9 +88,15 @@ impl Names {
             ("held_index", "held"),
             ("failing_index", "failing"),
             ("ids_trigger", "ids"),
+            ("names_trigger", "names"),
         ] {
             values.push((part, index(&table.derived(suffix))));
         }
+        Names::with_limits(values)
+    }
+
+    fn with_limits(mut values: Vec<(&'static str, String)>) -> Self {
+        values.push(("headers_bytes_max", HEADERS_BYTES_MAX.to_string()));
         Names { values }
     }
 

@@ -9,6 +9,7 @@ use outboxd_store::Finding;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
 use crate::config::Config;
+use crate::input::{self, SETTINGS_BYTES_MAX};
 use crate::plugin::egress::RootsBase;
 use crate::plugin::{self, ENGINE_NAME, ENGINE_VERSION, ENGINE_VERSION_MIN, Manifest, Watch};
 use crate::toml_reader::ConfigError;
@@ -36,7 +37,7 @@ pub fn each_manifest(config: &Config) -> impl Iterator<Item = Result<Manifest, V
     let components = files.filter(|path| plugin::is_plugin(path));
     components.filter_map(|component| {
         let file = component.with_extension("toml");
-        let text = fs::read_to_string(&file).unwrap_or_default();
+        let text = input::text_file(&file, SETTINGS_BYTES_MAX).unwrap_or_default();
         let name = component.file_stem()?.to_str()?;
         Some(Manifest::parse(file.file_name()?.to_str()?, &text, name, &config.ceiling, &config.retry))
     })

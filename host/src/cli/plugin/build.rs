@@ -16,7 +16,8 @@ use wit_parser::{Resolve, SourceMap};
 use super::templates;
 use crate::cli::output;
 use crate::cli::settings::WrongSettings;
-use crate::plugin::{Kind, kind, one_line};
+use crate::input;
+use crate::plugin::{COMPONENT_BYTES_MAX, Kind, kind, one_line};
 
 /// The version of `wit/v1`.
 const NEWEST: &str = "1.1.0";
@@ -31,7 +32,8 @@ pub fn build(file: &Path, output: Option<PathBuf>) -> anyhow::Result<()> {
         Some(output) => output,
         None => beside(file)?,
     };
-    let module = std::fs::read(file).with_context(|| format!("cannot read {file:?}"))?;
+    let module = std::fs::File::open(file).and_then(|file| input::file(file, COMPONENT_BYTES_MAX));
+    let module = module.with_context(|| format!("cannot read {file:?}"))?;
     let component = component_of(module).map_err(|why| anyhow!("{file:?} cannot become a plugin: {why}"))?;
     // The file is renamed into its place, so that a relay that watches the folder never reads half of it.
     let folder = output.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));

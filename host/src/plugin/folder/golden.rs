@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::golden_sends::ExpectedSend;
 use super::golden_sequels::{Published, Saved, resumed_at};
 use crate::brokers::Protocol;
+use crate::input::without_bom;
 use crate::plugin::egress::{BrokerScript, Script, ScriptedConfirm, ScriptedReply, SentRequest};
 use crate::plugin::sandbox::{Evidence, Sandbox};
 use crate::plugin::serving::Version;
@@ -224,6 +225,6 @@ fn read_golden(path: &Path) -> Result<(String, Golden), String> {
         return Err(format!("{name}: a golden message is a file of at most 2 MiB"));
     }
     let text = fs::read_to_string(path).map_err(|error| format!("{name}: {error}"))?;
-    let golden = Golden::parse(&text).map_err(|why| format!("{name}: {why}"))?;
+    let golden = Golden::parse(without_bom(&text)).map_err(|why| format!("{name}: {why}"))?;
     Ok((name, golden))
 }

@@ -1,12 +1,13 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use outboxd_core::{TopicPattern, one_line};
 
 use super::builtin::component_of;
+use crate::input;
 use crate::plugin::compile::{COMPONENT_BYTES_MAX, Content};
 use crate::plugin::serving::Declared;
 
@@ -253,16 +254,8 @@ fn read_regular(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     // The file may have become a pipe meanwhile: opening a pipe must not wait, so the type is checked again after it.
     const O_NONBLOCK: i32 = 0o4000;
     let file: File = fs::OpenOptions::new().read(true).custom_flags(O_NONBLOCK).open(path)?;
-    let meta = regular(file.metadata()?)?;
-    if meta.len() > bytes_max {
-        return Err(io::Error::other(format!("it has {} bytes; at most {} MiB are read", meta.len(), bytes_max >> 20)));
-    }
-    let mut bytes = Vec::with_capacity(meta.len() as usize);
-    file.take(bytes_max + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > bytes_max {
-        return Err(io::Error::other(format!("it is growing; at most {} MiB are read", bytes_max >> 20)));
-    }
-    Ok(bytes)
+    regular(file.metadata()?)?;
+    input::file(file, bytes_max)
 }
 
 #[cfg(test)]

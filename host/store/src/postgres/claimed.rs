@@ -17,12 +17,16 @@ const CREATED_AT_MS_MAX: i64 = 253_402_300_799_999;
 
 /// Reads one row of claim.sql or claim_by_key.sql.
 pub(super) fn claim(row: &PgRow, payload_max: i64) -> Result<Claim, Error> {
+    let headers_json = text(&row.try_get_raw(5)?)?;
     let message = Message {
         id: MessageId(row.try_get(0)?),
         topic: text(&row.try_get_raw(1)?)?.unwrap_or_default().into(),
         key: text(&row.try_get_raw(2)?)?.map(Cow::into_owned),
-        payload: payload(&row.try_get_raw(3)?, row.try_get(4)?, payload_max)?,
-        headers: headers(&text(&row.try_get_raw(5)?)?.unwrap_or_default()),
+        payload: match headers_json {
+            Some(_) => payload(&row.try_get_raw(3)?, row.try_get(4)?, payload_max)?,
+            None => Payload::HEADERS_TOO_LARGE,
+        },
+        headers: headers(&headers_json.unwrap_or_default()),
         created_at_ms: bytes(&row.try_get_raw(6)?)?.map_or(Ok(0), milliseconds)?,
     };
     Ok(Claim {

@@ -2,7 +2,7 @@
 select
     ?1,
     m.dedup_key,
-    m.headers,
+    case when octet_length(m.headers) <= {headers_bytes_max} then m.headers else '{}' end as headers,
     case when length(m.payload) <= ?3 then m.payload end as payload,
     length(m.payload) as payload_bytes,
     m.history

@@ -76,7 +76,10 @@ returning
     -- one-column row, less its 12 bytes of head.
     case when pg_column_size(m.payload) <= 2000 or octet_length(record_send(row(m.payload))) - 12 <= $4 then m.payload end as payload,
     case when pg_column_size(m.payload) > 2000 then octet_length(record_send(row(m.payload)))::bigint - 12 end as payload_bytes,
-    m.headers,
+    case
+        when pg_column_size(m.headers) > 2000 and octet_length(m.headers::text) > greatest($4, {headers_bytes_max}) then null
+        else coalesce(m.headers, '{}')
+    end as headers,
     m.created_at::timestamptz as created_at,
     m.lease_id,
     m.attempts::bigint as attempts,

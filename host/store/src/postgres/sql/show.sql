@@ -23,7 +23,7 @@ select
             then (extract(epoch from least(greatest(m.dead_at, 'epoch'), '9999-12-31 00:00:00+00')) * 1000)::bigint
     end as dead_at_ms,
     m.dedup_key,
-    coalesce(m.headers::text, '{}') as headers,
+    case when octet_length(m.headers::text) <= {headers_bytes_max} then m.headers::text else '{}' end as headers,
     -- The wire form of a one-column row, less its head (12 bytes, and the version byte of jsonb), has the payload's own
     -- bytes, whatever its type.
     case

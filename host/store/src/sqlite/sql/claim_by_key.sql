@@ -59,7 +59,7 @@ returning
     key,
     case when octet_length(payload) > ?4 then null else cast(payload as blob) end as payload,
     octet_length(payload) as payload_bytes,
-    headers,
+    case when octet_length(headers) <= max(?4, {headers_bytes_max}) then headers end as headers,
     created_at as created_at_ms,
     lease_id,
     attempts,

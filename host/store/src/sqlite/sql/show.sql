@@ -14,7 +14,7 @@ select
     cast(m.delivered_at as integer) as delivered_at_ms,
     cast(m.dead_at as integer) as dead_at_ms,
     m.dedup_key,
-    m.headers,
+    case when octet_length(m.headers) <= {headers_bytes_max} then m.headers else '{}' end as headers,
     case when octet_length(m.payload) > ?2 then null else cast(m.payload as blob) end as payload,
     octet_length(m.payload) as payload_bytes,
     m.history

@@ -8,9 +8,18 @@ use std::path::{Path, PathBuf};
 /// Addresses in every notation.
 #[path = "targets/address.rs"]
 mod address;
+/// Requests that are signed for AWS.
+#[path = "targets/aws.rs"]
+mod aws;
+/// URLs of brokers, and messages to them.
+#[path = "targets/broker.rs"]
+mod broker;
 /// `outboxd.toml`.
 #[path = "targets/config.rs"]
 mod config;
+/// Messages of handlers, subscriptions and checkpoints.
+#[path = "targets/follow_up.rs"]
+mod follow_up;
 /// Golden messages.
 #[path = "targets/golden.rs"]
 mod golden;
@@ -29,6 +38,9 @@ mod render;
 /// Requests to the admin address.
 #[path = "targets/router.rs"]
 mod router;
+/// Terms of searches, and causes of failures.
+#[path = "targets/search.rs"]
+mod search;
 /// Operations on the store.
 #[path = "targets/store.rs"]
 mod store;
@@ -47,13 +59,17 @@ type Target = fn(&[u8]);
 /// All targets, each with the name of its corpus.
 pub const TARGETS: &[(&str, Target)] = &[
     ("address", address::try_one),
+    ("aws", |bytes| as_text(bytes, aws::try_one)),
+    ("broker", |bytes| as_text(bytes, broker::try_one)),
     ("config", |bytes| as_text(bytes, config::try_one)),
+    ("follow_up", |bytes| as_text(bytes, follow_up::try_one)),
     ("golden", |bytes| as_text(bytes, golden::try_one)),
     ("manifest", |bytes| as_text(bytes, manifest::try_one)),
     ("pattern", |bytes| as_text(bytes, pattern::try_one)),
     ("plugin_file", plugin_file::try_one),
     ("render", |bytes| as_text(bytes, render::try_one)),
     ("router", |bytes| as_text(bytes, router::try_one)),
+    ("search", |bytes| as_text(bytes, search::try_one)),
     ("store", store::try_one),
     ("table", |bytes| as_text(bytes, table::try_one)),
     ("url", |bytes| as_text(bytes, url::try_one)),

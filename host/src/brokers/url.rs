@@ -98,5 +98,6 @@ fn decoded(text: &str) -> Result<String, String> {
 }
 
 fn encoded(text: &str) -> String {
-    text.chars().map(|char| if "%/?#@".contains(char) { format!("%{:02X}", char as u8) } else { char.into() }).collect()
+    let is_special = |char: char| "%/?#@".contains(char) || char.is_ascii_control();
+    text.chars().map(|char| if is_special(char) { format!("%{:02X}", char as u8) } else { char.into() }).collect()
 }

@@ -2,11 +2,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use outboxd::config::{Environment, Overrides, Purpose, resolve};
+use outboxd_core::{check_mysql_url, postgres_url};
 
 use crate::assert_readable;
 
 pub fn try_one(text: &str) {
-    // A secret may be read from any file of this machine, and reading /dev/zero would never end.
+    // A secret may be read from any file of this machine, also from a terminal that never answers.
     if text.contains("file") {
         return;
     }
@@ -14,6 +15,9 @@ pub fn try_one(text: &str) {
     for purpose in [Purpose::Plugins, Purpose::Outbox] {
         match resolve(Some((Path::new("a.toml"), text)), Overrides::default(), &environment, purpose) {
             Ok(config) => {
+                for checked in [check_mysql_url(&config.database), postgres_url(&config.database).map(drop)] {
+                    checked.unwrap_or_else(|error| assert_readable(&error));
+                }
                 let is_open = config.admin.is_some_and(|address| !address.ip().is_loopback());
                 assert!(!is_open || config.admin_token.is_some() || purpose == Purpose::Outbox, "{:?}", config.admin);
                 assert!(config.relay.lease >= Duration::from_secs(1) && config.relay.concurrency > 0);

@@ -55,6 +55,7 @@ pub(crate) use hooks::{BODY_CHUNK_BYTES, EgressHooks};
 pub(crate) use origin::Asked;
 pub use policy::{EgressPolicy, ManifestName};
 pub(crate) use script::{Script, ScriptedReply, SentRequest};
+pub(crate) use sigv4::AwsSigner;
 pub(crate) use tcp::LookUp;
 pub use tcp_peer::TcpPeer;
 pub(crate) use tls::client_config;

@@ -17,16 +17,16 @@ const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
 /// An access key, with the region and the service for which it signs.
 #[derive(Clone)]
-pub(super) struct AwsSigner {
-    pub(super) region: String,
-    pub(super) service: String,
-    pub(super) key_id: SecretString,
-    pub(super) secret_key: SecretString,
+pub(crate) struct AwsSigner {
+    pub(crate) region: String,
+    pub(crate) service: String,
+    pub(crate) key_id: SecretString,
+    pub(crate) secret_key: SecretString,
 }
 
 impl AwsSigner {
     /// Sets `authorization`, and the headers that it must cover. Fails if the key id fits in no header.
-    pub(super) fn sign(&self, head: &mut Parts, body: &[u8], now: SystemTime) -> Result<(), InvalidHeaderValue> {
+    pub(crate) fn sign(&self, head: &mut Parts, body: &[u8], now: SystemTime) -> Result<(), InvalidHeaderValue> {
         let time = humantime::format_rfc3339_seconds(now).to_string().replace(['-', ':'], "");
         let body_hash = hex(&Sha256::digest(body));
         head.headers.insert(HOST, head.uri.authority().map_or("", Authority::as_str).parse()?);

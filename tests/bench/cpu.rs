@@ -29,8 +29,8 @@ pub fn of_threads(pid: u32) -> Duration {
     threads.filter_map(|thread| thread.file_name().to_str()?.parse().ok()).map(of_process).sum()
 }
 
-/// The first number of schedstat is nanoseconds on a core. Zero for a process that has ended.
-fn of_process(pid: i32) -> Duration {
+/// The first number of schedstat is nanoseconds on a core. Zero for a process or thread that has ended.
+pub fn of_process(pid: i32) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/schedstat")).unwrap_or_default();
     Duration::from_nanos(stat.split(' ').next().and_then(|nanos| nanos.parse().ok()).unwrap_or(0))
 }

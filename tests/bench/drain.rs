@@ -104,9 +104,9 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
         ("drain, native handler", &native),
         ("drain, delivered are kept", &kept),
     ] {
-        report.add(what, median(&rates(drained)), "messages/s");
-        report.add(format!("{what}: here, a message"), median_of(drained, |drained| drained.own_cpu), "µs of a core");
-        let server = median_of(drained, |drained| drained.server_cpu);
+        report.add(what, rates(drained), "messages/s");
+        report.add(format!("{what}: here, a message"), each(drained, |drained| drained.own_cpu), "µs of a core");
+        let server = each(drained, |drained| drained.server_cpu);
         report.add(format!("{what}: the server, a message"), server, "µs of a core");
     }
     let (raw, deleted, native) = (rates(&raw), rates(&deleted), rates(&native));
@@ -119,8 +119,8 @@ fn rates(drained: &[Drained]) -> Vec<f64> {
     drained.iter().map(|drained| drained.rate).collect()
 }
 
-fn median_of(drained: &[Drained], value: impl Fn(&Drained) -> f64) -> f64 {
-    median(&drained.iter().map(value).collect::<Vec<_>>())
+pub fn each<T>(rounds: &[T], value: impl Fn(&T) -> f64) -> Vec<f64> {
+    rounds.iter().map(value).collect()
 }
 
 /// Measures several relays on one outbox, and asserts that none claims a message twice.
@@ -165,12 +165,12 @@ pub async fn sqlite(stage: &Stage, report: &mut Report, messages: u64, rounds: u
             drained.push(drain(&outbox, component.handlers(), messages, 1).await);
         }
     }
-    report.add("SQLite drain, synchronous full", median(&rates(&full)), "messages/s");
-    report.add_with_target("SQLite drain, synchronous normal", median(&rates(&normal)), "messages/s", "at least 10000");
-    report.add("SQLite drain, normal: here, a message", median_of(&normal, |drained| drained.own_cpu), "µs of a core");
+    report.add("SQLite drain, synchronous full", rates(&full), "messages/s");
+    report.add_with_target("SQLite drain, synchronous normal", rates(&normal), "messages/s", "at least 10000");
+    report.add("SQLite drain, normal: here, a message", each(&normal, |drained| drained.own_cpu), "µs of a core");
 }
 
-/// The median of the ratios of consecutive rounds: other work on the machine affects both rounds of a pair.
-pub fn ratio(rates: &[f64], baseline: &[f64]) -> f64 {
-    median(&rates.iter().zip(baseline).map(|(rate, baseline)| rate / baseline).collect::<Vec<_>>())
+/// The ratios of consecutive rounds: other work on the machine affects both rounds of a pair.
+pub fn ratio(rates: &[f64], baseline: &[f64]) -> Vec<f64> {
+    rates.iter().zip(baseline).map(|(rate, baseline)| rate / baseline).collect()
 }

@@ -1,6 +1,6 @@
 //! The speed of outboxd: every number beside a baseline of the same run, on the same server.
 //!
-//! `tests/bench/run` builds an optimised program and runs it; `--quick` is the smoke run of `tests/all`, whose numbers
+//! `tests/bench/run` builds an optimised program and runs it; `--quick` is the smoke run of `tests/long`, whose numbers
 //! mean nothing. The benchmark needs PostgreSQL and MariaDB, and starts servers of its own, which wait for the disk as
 //! in production.
 
@@ -10,6 +10,7 @@ mod brokers;
 mod calls;
 mod cpu;
 mod drain;
+mod growth;
 mod keys;
 mod latency;
 mod memory;
@@ -22,6 +23,8 @@ mod raw;
 mod report;
 mod stage;
 mod sustained;
+mod target;
+mod webhook;
 
 use std::cell::LazyCell;
 use std::time::Duration;
@@ -84,7 +87,7 @@ fn main() {
 async fn measure(args: &Args) -> Report {
     // `outboxd run` counts too, so the cost of counting is part of every number.
     let metrics = outboxd::metrics::install().expect("nothing else counts here");
-    tokio::spawn(outboxd::metrics::upkeep_until(metrics, CancellationToken::new()));
+    tokio::spawn(outboxd::metrics::upkeep_until(metrics.clone(), CancellationToken::new()));
     // The server starts only if a part needs it.
     let stage = LazyCell::new(Stage::start);
     let mut report = Report::default();
@@ -92,6 +95,12 @@ async fn measure(args: &Args) -> Report {
 
     if wanted("calls") {
         calls::measure(&mut report, Duration::from_secs(args.seconds)).await;
+    }
+    if wanted("webhook") {
+        webhook::measure(&stage, &mut report, &metrics, args.messages, args.rounds, args.peers).await;
+    }
+    if wanted("growth") {
+        growth::measure(&stage, &mut report, args.messages, args.rounds).await;
     }
     if wanted("drain") {
         drain::measure(&stage, &mut report, args.messages, args.rounds).await;

@@ -1,7 +1,7 @@
 use std::process::Command;
 
 use outboxd_store::OnDelivered;
-use serde_json::Value;
+use serde::Deserialize;
 
 use crate::drain;
 use crate::plugins::Component;
@@ -18,7 +18,7 @@ struct Peer {
 }
 
 const PEERS: [Peer; 6] = [
-    Peer { name: "graphile-worker", messages_max: u64::MAX, target: Some("at least 1.5") },
+    Peer { name: "graphile-worker", messages_max: u64::MAX, target: Some("at least 2.2") },
     Peer { name: "pg-boss", messages_max: u64::MAX, target: Some("at least 3") },
     Peer { name: "apalis", messages_max: u64::MAX, target: None },
     Peer { name: "pgqueuer", messages_max: 10_000, target: None },
@@ -36,8 +36,8 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
             let outbox = stage.postgres(OnDelivered::Delete).await;
             outbox.fill(messages, 1).await;
             ours.push(drain::drain(&outbox, component.handlers(), messages, 1).await.rate);
-            match drain(&stage.postgres.database(), name, messages.min(messages_max)) {
-                Ok(rate) => theirs.push(rate),
+            match drain(&stage.postgres.database(), name, messages.min(messages_max), &[]) {
+                Ok(figures) => theirs.push(figures.per_second),
                 Err(why) => {
                     eprintln!("{name} was not measured: {why}");
                     break;
@@ -51,12 +51,20 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
     }
 }
 
-fn drain(database: &str, peer: &str, messages: u64) -> Result<f64, String> {
+#[derive(Deserialize)]
+pub struct Figures {
+    pub per_second: f64,
+    /// The CPU time of its process per message, if it tells it. Microseconds.
+    #[serde(default)]
+    pub cpu: f64,
+}
+
+/// Lets a peer drain its queue. `more` are further arguments of its script.
+pub fn drain(database: &str, peer: &str, messages: u64, more: &[&str]) -> Result<Figures, String> {
     let peers = outboxd_test_support::repository().join("tests/bench/peers");
-    let output = Command::new(peers.join("drain")).args([peer, database, &messages.to_string()]).output();
+    let output = Command::new(peers.join("drain")).args([peer, database, &messages.to_string()]).args(more).output();
     let output = output.map_err(|error| error.to_string())?;
     let answer = String::from_utf8_lossy(&output.stdout);
-    let rate = answer.lines().last().and_then(|line| serde_json::from_str::<Value>(line).ok());
-    rate.and_then(|rate| rate["per_second"].as_f64())
-        .ok_or_else(|| String::from_utf8_lossy(&output.stderr).lines().last().unwrap_or("no answer").to_string())
+    let figures = answer.lines().last().and_then(|line| serde_json::from_str(line).ok());
+    figures.ok_or_else(|| String::from_utf8_lossy(&output.stderr).lines().last().unwrap_or("no answer").to_string())
 }

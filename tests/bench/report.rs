@@ -11,30 +11,54 @@ struct Line {
     name: String,
     value: f64,
     unit: &'static str,
+    /// The least and the greatest of the rounds, if the value is their median.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    spread: Option<[f64; 2]>,
     /// The target, if `docs/performance.md` promises one.
     #[serde(skip_serializing_if = "Option::is_none")]
     target: Option<&'static str>,
 }
 
+impl Line {
+    fn measured(&self) -> String {
+        let spread = self.spread.map(|[least, most]| format!(" ({} to {})", shown(least), shown(most)));
+        format!("{} {}{}", shown(self.value), self.unit, spread.unwrap_or_default())
+    }
+}
+
+/// A single value, or one for each round.
+pub struct Rounds(Vec<f64>);
+
+impl From<f64> for Rounds {
+    fn from(value: f64) -> Self {
+        Rounds(vec![value])
+    }
+}
+
+impl From<Vec<f64>> for Rounds {
+    fn from(values: Vec<f64>) -> Self {
+        Rounds(values)
+    }
+}
+
 impl Report {
-    pub fn add(&mut self, name: impl Into<String>, value: f64, unit: &'static str) {
-        self.push(name.into(), value, unit, None);
+    pub fn add(&mut self, name: impl Into<String>, rounds: impl Into<Rounds>, unit: &'static str) {
+        self.add_with_target(name, rounds, unit, None);
     }
 
     pub fn add_with_target(
         &mut self,
         name: impl Into<String>,
-        value: f64,
+        rounds: impl Into<Rounds>,
         unit: &'static str,
         target: impl Into<Option<&'static str>>,
     ) {
-        self.push(name.into(), value, unit, target.into());
-    }
-
-    fn push(&mut self, name: String, value: f64, unit: &'static str, target: Option<&'static str>) {
+        let Rounds(values) = rounds.into();
+        let spread = (values.len() > 1).then(|| [0.0, 1.0].map(|share| percentile(&values, share)));
+        let line = Line { name: name.into(), value: median(&values), unit, spread, target: target.into() };
         // Each number is printed at once, since a whole run takes minutes.
-        eprintln!("{name}: {} {unit}", shown(value));
-        self.results.push(Line { name, value, unit, target });
+        eprintln!("{}: {}", line.name, line.measured());
+        self.results.push(line);
     }
 
     pub fn json(&self) -> String {
@@ -43,8 +67,8 @@ impl Report {
 
     pub fn table(&self) -> String {
         let mut table = String::from("| what | measured | target |\n|---|---|---|\n");
-        for Line { name, value, unit, target } in &self.results {
-            table.push_str(&format!("| {name} | {} {unit} | {} |\n", shown(*value), target.unwrap_or("")));
+        for line in &self.results {
+            table.push_str(&format!("| {} | {} | {} |\n", line.name, line.measured(), line.target.unwrap_or("")));
         }
         table
     }

@@ -63,30 +63,27 @@ impl Outbox {
 
     /// Fills the outbox with messages, spread over the topics `t0`, `t1`, …
     pub async fn fill(&self, messages: u64, topics: u64) {
-        let (messages, topics) = (messages as i64, topics as i64);
-        if self.is_sqlite() {
-            let mut connection = self.sqlite_connection().await;
-            let fill = "with recursive n (n) as (select 0 union all select n + 1 from n where n + 1 < ?1)
-                insert into outbox (topic, payload) select 't' || (n % ?2), ?3 from n";
-            let fill = sqlx::query(fill).bind(messages).bind(topics).bind(PAYLOAD);
-            fill.execute(&mut connection).await.expect("filled");
-            sqlx::query("pragma wal_checkpoint(truncate)").execute(&mut connection).await.expect("checkpointed");
-            return;
+        if !self.is_sqlite() {
+            return self.fill_postgres(messages, topics, None, PAYLOAD).await;
         }
-        let mut connection = self.connection().await;
-        let fill =
-            "insert into outbox (topic, payload) select 't' || (n % $2), $3::json from generate_series(0, $1 - 1) as n";
-        sqlx::query(fill).bind(messages).bind(topics).bind(PAYLOAD).execute(&mut connection).await.expect("filled");
-        self.sql("vacuum analyze outbox").await;
-        self.sql("checkpoint").await;
+        let mut connection = self.sqlite_connection().await;
+        let fill = "with recursive n (n) as (select 0 union all select n + 1 from n where n + 1 < ?1)
+            insert into outbox (topic, payload) select 't' || (n % ?2), ?3 from n";
+        let fill = sqlx::query(fill).bind(messages as i64).bind(topics as i64).bind(PAYLOAD);
+        fill.execute(&mut connection).await.expect("filled");
+        sqlx::query("pragma wal_checkpoint(truncate)").execute(&mut connection).await.expect("checkpointed");
     }
 
     /// Fills the outbox with messages of topic `t0`, spread over the keys `k0`, `k1`, …
     pub async fn fill_keys(&self, messages: u64, keys: u64) {
+        self.fill_postgres(messages, 1, Some(keys), PAYLOAD).await;
+    }
+
+    pub async fn fill_postgres(&self, messages: u64, topics: u64, keys: Option<u64>, payload: &str) {
         let fill = "insert into outbox (topic, key, payload)
-            select 't0', 'k' || (n % $2), $3::json from generate_series(0, $1 - 1) as n";
-        let fill = sqlx::query(fill).bind(messages as i64).bind(keys as i64).bind(PAYLOAD);
-        fill.execute(&mut self.connection().await).await.expect("filled");
+            select 't' || (n % $2), 'k' || (n % $3), $4::json from generate_series(0, $1 - 1) as n";
+        let fill = sqlx::query(fill).bind(messages as i64).bind(topics as i64).bind(keys.map(|keys| keys as i64));
+        fill.bind(payload).execute(&mut self.connection().await).await.expect("filled");
         self.sql("vacuum analyze outbox").await;
         self.sql("checkpoint").await;
     }

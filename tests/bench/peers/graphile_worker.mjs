@@ -1,9 +1,27 @@
 // Jobs are taken 500 at a time into a local queue and completed in batches, the fastest setting in its documentation.
 // Logging is off; by default it writes two lines per job.
+// With a URL, a key and a body as further arguments, each job is a signed webhook.
+import { createHmac } from "node:crypto";
 import pg from "pg";
 import { Logger, run, runMigrations } from "graphile-worker";
 
 const [connectionString, count] = [process.argv[2], Number(process.argv[3])];
+const [url, key, body] = process.argv.slice(4);
+
+/** @param {string} id @returns {Promise<void>} */
+async function post(id) {
+  const timestamp = String(Math.floor(Date.now() / 1000));
+  const signature = createHmac("sha256", key).update(`${id}.${timestamp}.${body}`).digest("base64");
+  const headers = {
+    "content-type": "application/json",
+    "webhook-id": id,
+    "webhook-timestamp": timestamp,
+    "webhook-signature": `v1,${signature}`,
+  };
+  const answer = await fetch(url, { method: "POST", headers, body });
+  await answer.arrayBuffer();
+}
+
 const pool = new pg.Pool({ connectionString, max: 20 });
 await runMigrations({ pgPool: pool });
 await pool.query(
@@ -15,7 +33,7 @@ await pool.query(
 await pool.query("vacuum analyze");
 await pool.query("checkpoint");
 let done = 0;
-const begun = performance.now();
+const [begun, cpuBefore] = [performance.now(), process.cpuUsage()];
 const ended = new Promise((resolve) => {
   globalThis.finish = resolve;
 });
@@ -25,7 +43,8 @@ const runner = await run({
   logger: new Logger(() => () => {}),
   preset: { worker: { concurrentJobs: 24, localQueue: { size: 500 }, completeJobBatchDelay: 0, failJobBatchDelay: 0 } },
   taskList: {
-    noop: () => {
+    noop: async (_payload, { job }) => {
+      if (url) await post(job.id);
       done += 1;
       if (done === count) globalThis.finish();
     },
@@ -37,6 +56,7 @@ for (;;) {
   if (rows[0].left === 0) break;
 }
 const seconds = (performance.now() - begun) / 1000;
+const { user, system } = process.cpuUsage(cpuBefore);
 await runner.stop();
-console.log(JSON.stringify({ per_second: count / seconds }));
+console.log(JSON.stringify({ per_second: count / seconds, cpu: (user + system) / count }));
 process.exit(0);

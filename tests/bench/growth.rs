@@ -1,0 +1,53 @@
+//! The cost of a signed webhook at ten times the backlog, keys, topics and payload.
+
+use outboxd_store::OnDelivered;
+
+use crate::drain::{Drained, each};
+use crate::report::Report;
+use crate::stage::{PAYLOAD, Stage};
+use crate::target::Target;
+use crate::webhook::relay;
+
+#[derive(Clone, Copy)]
+struct Load {
+    messages: u64,
+    topics: u64,
+    /// The number of ordered keys, if messages have any.
+    keys: Option<u64>,
+    /// The number of events in a payload.
+    events: usize,
+}
+
+pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: usize) {
+    let (target, usual) = (Target::start(), Load { messages, topics: 1, keys: None, events: 1 });
+    for (name, once, tenfold) in [
+        ("backlog", usual, Load { messages: 10 * messages, ..usual }),
+        ("keys", Load { keys: Some(100), ..usual }, Load { keys: Some(1000), ..usual }),
+        ("topics", Load { topics: 20, ..usual }, Load { topics: 200, ..usual }),
+        ("payload", usual, Load { events: 10, ..usual }),
+    ] {
+        let mut pairs = vec![];
+        for _ in 0..rounds {
+            pairs.push((once.drain(stage, &target).await, tenfold.drain(stage, &target).await));
+        }
+        let mut add = |what: &str, of: fn(&Drained) -> f64| {
+            report.add(
+                format!("ten times the {name}: {what}"),
+                each(&pairs, |(once, tenfold)| of(tenfold) / of(once)),
+                "x",
+            );
+        };
+        add("rate", |drained| drained.rate);
+        add("the relay's CPU a message", |drained| drained.own_cpu);
+        add("the server's CPU a message", |drained| drained.server_cpu);
+    }
+}
+
+impl Load {
+    async fn drain(self, stage: &Stage, target: &Target) -> Drained {
+        let outbox = stage.postgres(OnDelivered::Delete).await;
+        let payload = format!("[{}]", vec![PAYLOAD; self.events].join(","));
+        outbox.fill_postgres(self.messages, self.topics, self.keys, &payload).await;
+        relay(&outbox, target, self.messages, &format!("ordered = {}", self.keys.is_some())).await
+    }
+}

@@ -1,0 +1,75 @@
+//! A receiver of webhooks on a thread of its own, whose CPU time can so be told from the senders'.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
+use http::{Request, Response};
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpListener;
+
+use crate::cpu;
+
+pub const KEY: &str = "the benchmark's key of 32 bytes.";
+/// One signature in this many is checked: the target shares its cores with the senders.
+const CHECK_EVERY: u64 = 100;
+
+pub struct Target {
+    pub url: String,
+    thread: i32,
+    received: Arc<AtomicU64>,
+}
+
+impl Target {
+    /// Starts a target that serves until the process ends.
+    pub fn start() -> Target {
+        let (tell, told) = mpsc::channel();
+        std::thread::Builder::new().name("target".into()).spawn(move || serve(tell)).expect("a thread");
+        told.recv().expect("the target starts")
+    }
+
+    pub fn cpu(&self) -> Duration {
+        cpu::of_process(self.thread)
+    }
+
+    /// The number of requests since the last question.
+    pub fn received(&self) -> u64 {
+        self.received.swap(0, Relaxed)
+    }
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn serve(tell: mpsc::Sender<Target>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let url = format!("http://{}/hook", listener.local_addr().expect("an address"));
+    let folder = std::fs::read_link("/proc/thread-self").expect("Linux");
+    let thread = folder.file_name().and_then(|id| id.to_str()?.parse().ok()).expect("a thread's id");
+    let received = Arc::<AtomicU64>::default();
+    tell.send(Target { url, thread, received: received.clone() }).expect("the benchmark waits");
+    while let Ok((stream, _)) = listener.accept().await {
+        let received = received.clone();
+        let service = hyper::service::service_fn(move |request| answer(request, received.fetch_add(1, Relaxed)));
+        tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+    }
+}
+
+async fn answer(request: Request<Incoming>, number: u64) -> hyper::Result<Response<String>> {
+    let (head, body) = request.into_parts();
+    let body = body.collect().await?.to_bytes();
+    if number.is_multiple_of(CHECK_EVERY) {
+        let header = |name: &str| head.headers[name].to_str().expect("text");
+        assert_eq!(header("webhook-signature"), signature(header("webhook-id"), header("webhook-timestamp"), &body));
+    }
+    Ok(Response::new("ok".into()))
+}
+
+/// The signature of Standard Webhooks.
+pub fn signature(id: &str, timestamp: &str, body: &[u8]) -> String {
+    let mac = Hmac::<sha2::Sha256>::new_from_slice(KEY.as_bytes()).expect("any length");
+    let mac = mac.chain_update(format!("{id}.{timestamp}.")).chain_update(body).finalize().into_bytes();
+    format!("v1,{}", BASE64_STANDARD.encode(mac))
+}

@@ -1,0 +1,174 @@
+//! Signed webhooks through `builtin:webhook`, beside a bare loop of hyper and beside graphile-worker with `fetch`.
+
+use std::sync::Arc;
+use std::time::{Instant, UNIX_EPOCH};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full};
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use metrics_exporter_prometheus::PrometheusHandle;
+use outboxd::plugin::{Ceiling, PluginHost, PluginOptions, SandboxOptions};
+use outboxd_store::OnDelivered;
+use tokio::task::JoinSet;
+
+use crate::cpu::{self, micros};
+use crate::drain::{Drained, drain, each};
+use crate::peers;
+use crate::plugins::{CONCURRENCY, Native};
+use crate::report::Report;
+use crate::stage::{Outbox, PAYLOAD, Stage};
+use crate::target::{KEY, Target, signature};
+
+const CPU: &str = "µs of a core";
+
+struct Round {
+    bare: Drained,
+    fresh: Drained,
+    wide: Drained,
+    reused: Drained,
+    native: Drained,
+    /// The time that the sandbox has charged to a reused guest. Microseconds.
+    guest_cpu: f64,
+}
+
+pub async fn measure(
+    stage: &Stage,
+    report: &mut Report,
+    metrics: &PrometheusHandle,
+    messages: u64,
+    rounds: usize,
+    with_peer: bool,
+) {
+    let target = Target::start();
+    let filled = async || {
+        let outbox = stage.postgres(OnDelivered::Delete).await;
+        outbox.fill(messages, 1).await;
+        outbox
+    };
+    let (mut all, mut beside_peer) = (vec![], vec![]);
+    for _ in 0..rounds {
+        let bare = sent(&target, messages, bare_loop(&target.url, messages)).await;
+        let fresh = relay(&filled().await, &target, messages, "").await;
+        let wide = relay(&filled().await, &target, messages, "limits.concurrency = 64").await;
+        let before = guest_seconds(metrics);
+        let reused = relay(&filled().await, &target, messages, "instances.reuse = 1000").await;
+        let guest_cpu = (guest_seconds(metrics) - before) * 1e6 / messages as f64;
+        let native = drain(&filled().await, Arc::new(Native), messages, 1).await;
+        all.push(Round { bare, fresh, wide, reused, native, guest_cpu });
+        if with_peer {
+            let peer =
+                peers::drain(&stage.postgres.database(), "graphile-worker", messages, &[&target.url, KEY, PAYLOAD]);
+            beside_peer.push((fresh, peer.expect("graphile-worker runs")));
+            assert_eq!(target.received(), messages);
+        }
+    }
+
+    add_rounds(report, &all);
+    if with_peer {
+        report.add("webhook, graphile-worker", each(&beside_peer, |(_, peer)| peer.per_second), "messages/s");
+        report.add("webhook, graphile-worker: a message", each(&beside_peer, |(_, peer)| peer.cpu), CPU);
+        report.add(
+            "webhook, over graphile-worker",
+            each(&beside_peer, |(ours, peer)| ours.rate / peer.per_second),
+            "x",
+        );
+    }
+}
+
+fn add_rounds(report: &mut Report, all: &[Round]) {
+    let mut sender = |name: &str, of: fn(&Round) -> Drained, target| {
+        report.add(format!("webhook, {name}"), each(all, |round| of(round).rate), "messages/s");
+        report.add_with_target(
+            format!("webhook, {name}: a message"),
+            each(all, |round| of(round).own_cpu),
+            CPU,
+            target,
+        );
+    };
+    sender("bare loop", |round| round.bare, None);
+    sender("relay", |round| round.fresh, Some("at most 90"));
+    sender("64 at once", |round| round.wide, Some("at most 90"));
+    sender("with reuse", |round| round.reused, None);
+    report.add("webhook, CPU over the bare loop's", each(all, |round| round.fresh.own_cpu / round.bare.own_cpu), "x");
+    report.add(
+        "webhook, 64 at once, CPU over the bare loop's",
+        each(all, |round| round.wide.own_cpu / round.bare.own_cpu),
+        "x",
+    );
+
+    let mut part =
+        |name: &str, cpu: fn(&Round) -> f64| report.add(format!("webhook's part: {name}"), each(all, cpu), CPU);
+    part("instance", |round| round.fresh.own_cpu - round.reused.own_cpu);
+    part("guest", |round| round.guest_cpu);
+    part("egress", |round| round.reused.own_cpu - round.guest_cpu - round.native.own_cpu);
+    part("relay", |round| round.native.own_cpu);
+    part("database", |round| round.fresh.server_cpu);
+}
+
+/// Drains an outbox through the plugin, with the keys `more` in its manifest.
+pub async fn relay(outbox: &Outbox, target: &Target, messages: u64, more: &str) -> Drained {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let manifest = format!(
+        "component = \"builtin:webhook\"\ntopics = [\"*\"]\n{more}\n[grants]\nhosts = [\"http://127.0.0.1:*\"]\n\
+         private_networks = [\"127.0.0.0/8\"]\nsecrets.KEY = []\n[settings]\nurl = {:?}\nsecret = \"KEY\"\n",
+        target.url
+    );
+    std::fs::write(folder.path().join("webhook.toml"), manifest).expect("the manifest is written");
+    let secrets = [("KEY".into(), format!("whsec_{}", BASE64_STANDARD.encode(KEY)))].into_iter().collect();
+    let options = PluginOptions {
+        dir: folder.path().into(),
+        default_concurrency: CONCURRENCY,
+        ceiling: Ceiling { private_networks: vec!["127.0.0.0/8".parse().expect("a network")], ..Ceiling::default() },
+        sandbox: SandboxOptions { secrets, ..SandboxOptions::default() },
+        ..PluginOptions::default()
+    };
+    let host = PluginHost::start(options).expect("the plugin host starts");
+    host.scan_once().await;
+    assert_eq!(host.list()[0].error, None);
+    sent(target, messages, drain(outbox, host.handlers(), messages, 1)).await
+}
+
+/// Takes the target's CPU time out of that of this process.
+async fn sent(target: &Target, messages: u64, sending: impl Future<Output = Drained>) -> Drained {
+    let before = target.cpu();
+    let drained = sending.await;
+    assert_eq!(target.received(), messages);
+    Drained { own_cpu: drained.own_cpu - micros(target.cpu() - before) / messages as f64, ..drained }
+}
+
+/// Signs and sends, without database, sandbox, guard, timeouts and metrics.
+async fn bare_loop(url: &str, messages: u64) -> Drained {
+    let (begun, own, mut callers) = (Instant::now(), cpu::own(), JoinSet::new());
+    let client = Client::builder(TokioExecutor::new()).build_http();
+    for caller in 0..CONCURRENCY as u64 {
+        let (client, url) = (client.clone(), url.to_owned());
+        callers.spawn(async move {
+            for n in (caller..messages).step_by(CONCURRENCY) {
+                let (id, timestamp) =
+                    (format!("{n:036}"), UNIX_EPOCH.elapsed().expect("a clock").as_secs().to_string());
+                let request = http::Request::post(&url)
+                    .header("content-type", "application/json")
+                    .header("webhook-signature", signature(&id, &timestamp, PAYLOAD.as_bytes()))
+                    .header("webhook-id", id)
+                    .header("webhook-timestamp", timestamp)
+                    .body(Full::<Bytes>::from(PAYLOAD));
+                client.request(request.expect("a request")).await.expect("an answer").collect().await.expect("a body");
+            }
+        });
+    }
+    callers.join_all().await;
+    let messages = messages as f64;
+    Drained {
+        rate: messages / begun.elapsed().as_secs_f64(),
+        own_cpu: micros(cpu::own() - own) / messages,
+        server_cpu: 0.0,
+    }
+}
+
+fn guest_seconds(metrics: &PrometheusHandle) -> f64 {
+    let rendered = metrics.render();
+    let sums = rendered.lines().filter(|line| line.starts_with("outboxd_guest_cpu_seconds_sum"));
+    sums.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+}

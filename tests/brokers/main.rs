@@ -1,4 +1,4 @@
-//! The real binary with brokers. `real/` starts servers; its ignored tests are those of `tests/long`.
+//! The real binary with brokers. `real/` starts servers.
 
 mod golden;
 mod messages;
@@ -9,3 +9,9 @@ mod shop;
 #[path = "../relay/stage.rs"]
 #[allow(unused, reason = "the tests of the relay use more of it")]
 mod stage;
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn every_planted_bug_is_found() {
+    outboxd_test_support::planted::every_bug_is_found(outboxd_test_support::planted::Suite::Brokers);
+}

@@ -6,7 +6,6 @@
 
 mod checker;
 mod faults;
-mod ledger;
 mod nemesis;
 mod other_language;
 mod producer;
@@ -27,3 +26,4 @@ mod postgres;
 mod promptness;
 mod scarcity;
 mod sqlite;
+mod upgrade;

@@ -1,12 +1,11 @@
 //! One round: relays, producers and a nemesis for a while, then a drain without faults, then the verdict.
 
-use std::any::Any;
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use outboxd_test_support::ledger::{Entry, Sums};
 use outboxd_test_support::wait_for;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
@@ -15,11 +14,10 @@ use uuid::Uuid;
 
 use crate::checker::{Evidence, check};
 use crate::faults::Kind;
-use crate::ledger::{self, Entry};
 use crate::other_language::OtherLanguage;
 use crate::producer::{Producer, Records};
 use crate::seed::Seed;
-use crate::stage::Stage;
+use crate::stage::{LEASE_DEFAULT, Stage, lease};
 use crate::truth;
 use crate::verdict::{Cause, Verdict};
 
@@ -191,35 +189,36 @@ impl Round {
     /// enters the sum into the ledger, also after a failure. One round may miss a rare event by chance, but not two in
     /// a row.
     pub fn repeat(suite: &'static str, storm: impl Fn(Seed) -> Round) {
-        let (mut seed, began, length) = (Seed::of_run(), Instant::now(), ledger::length());
-        let (mut sum, mut missed) = (Entry::new(suite, seed), false);
-        let failure = loop {
+        let lease = (lease() != LEASE_DEFAULT).then(|| format!(" lease {}ms", lease().as_millis()));
+        let mut entry = Entry::begin(&format!("{suite}{}", lease.unwrap_or_default()));
+        let first = Seed::of_run();
+        let (mut seed, mut missed) = (first, false);
+        loop {
             println!("OUTBOXD_CHAOS_SEED={}", seed.0);
-            let round = catch_unwind(AssertUnwindSafe(|| storm(seed)));
-            sum.seen(seed, began.elapsed(), round.as_ref().ok());
-            match round {
-                Err(panic) => break Some(panic),
-                Ok(Round { failure: None, unseen, .. }) if !unseen.is_empty() => {
-                    println!("seed {}: the round never saw {unseen:?}", seed.0);
-                    if missed {
-                        break Some(Box::new(format!("two rounds in a row missed something: {unseen:?}")));
-                    }
-                    (missed, seed) = (true, seed.next());
-                }
-                Ok(Round { failure: Some(failure), .. }) => break Some(Box::new(failure) as Box<dyn Any + Send>),
-                Ok(_) if length.is_none_or(|length| began.elapsed() >= length) => break None,
-                Ok(_) => (missed, seed) = (false, seed.next()),
+            entry.seeds = format!("{}..{}", first.0, seed.0);
+            let round = storm(seed);
+            round.add_to(&mut entry.sums);
+            if let Some(failure) = round.failure {
+                panic!("{failure}");
             }
-        };
-        sum.failed = failure.is_some();
-        if length.is_some() {
-            ledger::append(&sum);
+            assert!(!missed || round.unseen.is_empty(), "two rounds in a row missed something: {:?}", round.unseen);
+            (seed, missed) = (seed.next(), !round.unseen.is_empty());
+            if missed {
+                println!("the round never saw {:?}", round.unseen);
+            } else if !entry.goes_on() {
+                return;
+            }
         }
-        match failure.map(|failure| failure.downcast::<String>()) {
-            None => {}
-            Some(Ok(text)) => panic!("{text}"),
-            Some(Err(panic)) => resume_unwind(panic),
-        }
+    }
+
+    fn add_to(&self, sums: &mut Sums) {
+        sums.kills += self.kills();
+        sums.database_crashes += self.database_crashes();
+        sums.messages += self.verdict.messages;
+        sums.lost += self.verdict.lost.len();
+        sums.ghosts += self.verdict.phantom.len();
+        sums.duplicates += self.verdict.duplicates();
+        *sums.unexplained.get_or_insert(0) += self.verdict.unexplained.len();
     }
 
     /// Notes missing rare events: a round without them tested less than it claims.

@@ -68,8 +68,21 @@ impl Pids {
     }
 }
 
+/// A version of the program, with its plugin `webhook`.
+pub struct Build {
+    pub program: PathBuf,
+    pub webhook: PathBuf,
+}
+
+impl Build {
+    pub fn of_today() -> Build {
+        Build { program: env!("CARGO_BIN_EXE_outboxd").into(), webhook: guests::plugin("webhook") }
+    }
+}
+
 /// The folder, the database and the target of one run.
 pub struct Stage {
+    build: Build,
     dir: TempDir,
     database: String,
     lapses: Lapses,
@@ -83,10 +96,16 @@ pub struct Stage {
 impl Stage {
     /// Makes a stage. `database` is a URL, or nothing for an SQLite file in the stage's folder.
     pub fn new(database: Option<String>, lapses: Lapses, think_max: Duration) -> Stage {
+        Stage::of(Build::of_today(), database, lapses, think_max)
+    }
+
+    /// Makes a stage whose schema and relays are those of `build`.
+    pub fn of(build: Build, database: Option<String>, lapses: Lapses, think_max: Duration) -> Stage {
         let dir = TempDir::new().expect("a temporary folder");
         let database = database.unwrap_or_else(|| format!("sqlite:{}", dir.path().join("outbox.db").display()));
         let sink = Sink::start(&dir.path().join("deliveries.csv"), think_max);
         let stage = Stage {
+            build,
             dir,
             database,
             lapses,
@@ -97,7 +116,8 @@ impl Stage {
             relays: AtomicU32::new(0),
         };
         standstill::watch(stage.path(), &stage.faults);
-        let migrated = stage.command(stage.path()).arg("migrate").status().expect("outboxd starts");
+        let migrated =
+            stage.command(&stage.build.program, stage.path()).arg("migrate").status().expect("outboxd starts");
         assert!(migrated.success(), "outboxd migrate fails");
         stage
     }
@@ -121,7 +141,7 @@ impl Stage {
         let folder = self.path().join(format!("relay-{number}"));
         fs::create_dir_all(folder.join("plugins")).expect("a folder");
         for name in ["webhook", "ordered"] {
-            fs::copy(guests::plugin("webhook"), folder.join(format!("plugins/{name}.wasm"))).expect("the plugin");
+            fs::copy(&self.build.webhook, folder.join(format!("plugins/{name}.wasm"))).expect("the plugin");
         }
         let lapses = match self.lapses {
             Lapses::Default => "",
@@ -137,15 +157,24 @@ impl Stage {
             GRACE.as_secs(),
         );
         fs::write(folder.join("outboxd.toml"), config).expect("the configuration");
-        Relay { stage: self, number, folder, child: None, incarnation: 0, plugin_version: 0, environment: Vec::new() }
+        Relay {
+            stage: self,
+            number,
+            program: self.build.program.clone(),
+            folder,
+            child: None,
+            incarnation: 0,
+            plugin_version: 0,
+            environment: Vec::new(),
+        }
     }
 
     pub fn relay(&self) -> Relay<'_> {
         self.relay_by(&self.database)
     }
 
-    fn command(&self, folder: &Path) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
+    fn command(&self, program: &Path, folder: &Path) -> Command {
+        let mut command = Command::new(program);
         // Services run without backtraces, and writing one needs memory.
         command
             .current_dir(folder)
@@ -177,6 +206,7 @@ impl Stage {
 pub struct Relay<'s> {
     stage: &'s Stage,
     pub number: u32,
+    program: PathBuf,
     folder: PathBuf,
     child: Option<Child>,
     incarnation: u32,
@@ -192,7 +222,7 @@ impl Relay<'_> {
         self.incarnation = u32::try_from(pids.len()).expect("fewer processes");
         self.write_manifests();
         let log = File::options().create(true).append(true).open(self.folder.join("log")).expect("a log file");
-        let mut command = self.stage.command(&self.folder);
+        let mut command = self.stage.command(&self.program, &self.folder);
         command.envs(self.environment.iter().cloned());
         command.env_remove("OUTBOXD_DATABASE").arg("run").stdout(Stdio::null()).stderr(log);
         let child = self.stage.starter.start(command).expect("outboxd starts");
@@ -228,6 +258,15 @@ impl Relay<'_> {
         let served = || self.log().matches(" serves ").count();
         assert!(wait_for(LIVE_WITHIN, || served() > before), "relay {} does not swap its plugins", self.number);
         self.stage.faults.note(Kind::Swapped, Some(self.incarnation), from);
+    }
+
+    /// Chooses the program, and its setting `migrate`, for the processes that are started from now on.
+    pub fn install(&mut self, program: &Path, migrate: &str) {
+        self.program = program.into();
+        let path = self.folder.join("outboxd.toml");
+        let config = fs::read_to_string(&path).expect("the configuration");
+        let others: Vec<_> = config.lines().filter(|line| !line.starts_with("migrate")).collect();
+        fs::write(path, format!("migrate = {migrate:?}\n{}", others.join("\n"))).expect("the configuration");
     }
 
     /// Sets a variable for the processes that are started from now on.

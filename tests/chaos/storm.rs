@@ -11,10 +11,10 @@ use crate::server::Server;
 use crate::stage::{HELD_MAX, Lapses, Stage};
 use crate::verdict::Cause;
 
-const RELAYS: usize = 4;
-const THINK_MAX: Duration = Duration::from_millis(60);
+pub const RELAYS: usize = 4;
+pub const THINK_MAX: Duration = Duration::from_millis(60);
 /// The time after which no further fault begins, however slow the machine is.
-const ROUND_MAX: Duration = Duration::from_secs(360);
+pub const ROUND_MAX: Duration = Duration::from_secs(360);
 
 /// Runs a round in which relays and producers reach the server through the proxy.
 pub fn storm(server: &Server, numbers: &Numbers, seed: Seed) -> Round {
@@ -37,7 +37,7 @@ pub fn storm(server: &Server, numbers: &Numbers, seed: Seed) -> Round {
 }
 
 /// The most duplicates that one fault may cause.
-fn duplicates_max(cause: Cause) -> usize {
+pub fn duplicates_max(cause: Cause) -> usize {
     match cause {
         Cause::Fault(Kind::Killed | Kind::Paused) => HELD_MAX,
         Cause::Fault(_) | Cause::Silence => RELAYS * HELD_MAX,

@@ -94,6 +94,11 @@ pub async fn unfinished(url: &str) -> Result<i64, sqlx::Error> {
     Ok(ask!(url, sqlx::query_scalar::<_, i64>(UNFINISHED))?[0])
 }
 
+pub async fn schema_version(url: &str) -> i64 {
+    const VERSION: &str = "select cast(max(version) as bigint) from outbox_versions";
+    ask!(url, sqlx::query_scalar::<_, i64>(VERSION)).expect("a version")[0]
+}
+
 /// The state of one message, or "away" while the database is down.
 pub async fn state(url: &str, id: Uuid) -> String {
     const STATE: &str = "select state from outbox where id::text = $1";

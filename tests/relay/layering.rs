@@ -202,7 +202,7 @@ fn every_bug_that_is_planted_has_a_suite_that_must_find_it_and_the_docs_count_th
     for (_, text) in sources("host") {
         let code: String = text.lines().map(str::trim).filter(|line| !line.starts_with("//")).collect();
         // The edits of statements stand in a list, each with its number first.
-        for place in ["planted!(", "postgres(", "sqlite("] {
+        for place in ["planted!(", "postgres(", "mysql(", "sqlite("] {
             for argument in code.split(place).skip(1).filter_map(|rest| rest.split(',').next()) {
                 let (first, last) = argument.split_once("..=").unwrap_or((argument, argument));
                 if let (Ok(first), Ok(last)) = (first.parse::<u32>(), last.parse::<u32>()) {

@@ -26,6 +26,10 @@ const fn sqlite(bug: u32, statement: &'static str, from: &'static str, to: &'sta
     Edit { bug, database: "sqlite", statement, from, to }
 }
 
+const fn mysql(bug: u32, statement: &'static str, from: &'static str, to: &'static str) -> Edit {
+    Edit { bug, database: "mysql", statement, from, to }
+}
+
 const POSTGRES_FENCE: &str = "and m.lease_id = s.lease_id";
 const SQLITE_FENCE: &str = "and m.lease_id = s.value ->> 'lease_id'";
 const POSTGRES_FENCE_BY_ATTEMPTS: &str = "and m.attempts = (s.entry::jsonb ->> 'attempt')::int";
@@ -40,6 +44,7 @@ const EDITS: &[Edit] = &[
     postgres(1, "settle_delete_keyless", POSTGRES_FENCE, ""),
     postgres(1, "settle_update_keyless", POSTGRES_FENCE, ""),
     sqlite(1, "settle", SQLITE_FENCE, ""),
+    mysql(1, "settle", "and lease_id = ?2", ""),
     postgres(2, "release", POSTGRES_FENCE, POSTGRES_FENCE_BY_ATTEMPTS),
     sqlite(2, "release", SQLITE_FENCE, SQLITE_FENCE_BY_ATTEMPTS),
     postgres(3, "settle", POSTGRES_FENCE, POSTGRES_FENCE_BY_ATTEMPTS),
@@ -55,10 +60,12 @@ const EDITS: &[Edit] = &[
     postgres(14, "settle", "lapses = 0,", ""),
     postgres(14, "settle_update_keyless", "lapses = 0,", ""),
     sqlite(14, "settle", "lapses = 0,", ""),
+    mysql(14, "settle", "lapses = if(?8, lapses, 0),", ""),
     postgres(15, "claim", "+ case when m.state = 'processing' then 1", "+ case when m.state = 'processing' then 2"),
     sqlite(15, "claim", "+ (m.state = 'processing')", "+ 2 * (m.state = 'processing')"),
     postgres(17, "release", "m.attempts - 1", "m.attempts"),
     sqlite(17, "release", "m.attempts - 1", "m.attempts"),
+    mysql(17, "settle", "attempts - ?8", "attempts"),
     postgres(21, "redrive", ".state = 'dead'", ".state in ('dead', 'processing')"),
     sqlite(21, "redrive", ".state = 'dead'", ".state in ('dead', 'processing')"),
     postgres(22, "purge_delivered", "o.delivered_at <=", "o.created_at <="),

@@ -2,15 +2,13 @@ use std::collections::BTreeSet;
 use std::net::TcpListener;
 
 use outboxd::brokers::Protocol::Kafka;
-use outboxd_test_support::proxy::Proxy;
 use outboxd_test_support::tools::tool;
 use rdkafka::types::RDKafkaApiKey::Produce;
 use rdkafka::types::RDKafkaRespErr::*;
 
-use super::storm::{Fault, storm};
 use super::{each, logins};
 use crate::servers::mock::{Mock, PARTITIONS};
-use crate::servers::programs::{self, PASSWORD};
+use crate::servers::programs::PASSWORD;
 use crate::servers::{Peer, Server};
 use crate::shop::{MANIFEST, numbered};
 use crate::stage::Stage;
@@ -146,17 +144,4 @@ fn scram_logs_in_with_the_right_password_only() {
         stage.broker(&url.replace(PASSWORD, "wrong"), &keys);
         stage.wait_for_finding("fail", "the login is refused");
     }
-}
-
-/// tansu is not killed: it keeps its messages in memory here.
-#[test]
-#[ignore = "tests/long runs it: tansu takes minutes to build"]
-fn tansu_takes_every_message_through_a_storm() {
-    let Some(tansu) = programs::tansu() else { return };
-    let proxy = Proxy::before_port(tansu.port);
-    let tansu = tansu.variable("ADVERTISED_LISTENER_URL", format!("tcp://127.0.0.1:{}", proxy.port())).started();
-    let Some(peer) = Peer::of(Kafka, Server::Other(tansu)) else { return };
-
-    each::a_message_arrives_with_its_id_key_and_headers(&peer);
-    storm(&peer, &proxy, &[Fault::Cut, Fault::SwallowedConfirmations, Fault::Silence, Fault::KilledRelay]);
 }

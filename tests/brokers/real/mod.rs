@@ -24,14 +24,8 @@ macro_rules! as_every_broker {
         );
 
         #[test]
-        fn a_short_storm_loses_nothing() {
-            super::storm::with_kills($protocol, 1);
-        }
-
-        #[test]
-        #[ignore = "tests/long runs it"]
-        fn a_long_storm_loses_nothing() {
-            super::storm::with_kills($protocol, 5);
+        fn a_storm_loses_nothing() {
+            super::storm::with_kills($protocol);
         }
     };
     ($protocol:expr, $($module:ident::$behaviour:ident),*) => {

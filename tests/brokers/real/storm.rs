@@ -1,9 +1,11 @@
-//! Two relays deliver from PostgreSQL while their broker is cut off and killed.
+//! Two relays deliver from PostgreSQL while their broker is cut off and killed. `OUTBOXD_CHAOS_MINUTES` repeats the
+//! faults for that long, and enters the storm into the ledger.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use outboxd::brokers::Protocol;
+use outboxd_test_support::ledger::Entry;
 use outboxd_test_support::proxy::{Fashion, Proxy};
 use outboxd_test_support::wait_for;
 use serde_json::Value;
@@ -27,14 +29,15 @@ pub enum Fault {
     KilledBroker,
 }
 
-pub fn with_kills(protocol: Protocol, rounds: usize) {
+pub fn with_kills(protocol: Protocol) {
     use Fault::*;
     let Some(peer) = Peer::start(protocol) else { return };
     let faults = [Cut, SwallowedConfirmations, Silence, KilledRelay, KilledBroker];
-    storm(&peer, &peer.proxy(), &faults.repeat(rounds));
+    storm(&format!("{protocol:?}").to_lowercase(), &peer, &peer.proxy(), &faults);
 }
 
-pub fn storm(peer: &Peer, proxy: &Proxy, faults: &[Fault]) {
+pub fn storm(name: &str, peer: &Peer, proxy: &Proxy, faults: &[Fault]) {
+    let mut entry = Entry::begin(&format!("broker {name}"));
     let (stage, topic) = (Stage::postgres(), peer.destination());
     stage.broker(&peer.url_at(proxy.port()), "timeout = \"2s\"");
     stage.lease("4s");
@@ -42,7 +45,11 @@ pub fn storm(peer: &Peer, proxy: &Proxy, faults: &[Fault]) {
     let mut relays = [stage.relay(), stage.relay()];
     let mut published = BTreeMap::new();
 
-    for fault in faults {
+    for (number, fault) in faults.iter().cycle().enumerate() {
+        if number >= faults.len() && !entry.goes_on() {
+            break;
+        }
+        entry.sums.kills += usize::from(matches!(fault, Fault::KilledRelay));
         let before = published.len();
         proxy.behave(Fashion::Delay(DELAY));
         let payloads = numbered(before..before + MESSAGES);
@@ -53,14 +60,18 @@ pub fn storm(peer: &Peer, proxy: &Proxy, faults: &[Fault]) {
         stage.wait_until_delivered(published.len());
     }
 
+    let listed =
+        stage.outboxd(&["messages", "list", "--json", "--limit", &published.len().min(10_000).to_string()]).ok();
+    let was_hit = serde_json::from_str::<Vec<Value>>(&listed).expect("JSON").iter().any(|one| one["attempts"] != 1);
     let stored = peer.read(&topic);
     for copy in &stored {
         assert_eq!(copy.body.as_ref(), published.get(&copy.id), "a copy has another id than its message");
     }
     let distinct = stored.iter().map(|copy| &copy.id).collect::<BTreeSet<_>>().len();
     let (protocol, lost, repeated) = (peer.protocol, published.len() - distinct, stored.len() - distinct);
-    println!("{protocol:?}: {} faults, {} messages, {lost} lost, {repeated} repeated", faults.len(), published.len());
+    (entry.sums.messages, entry.sums.lost, entry.sums.duplicates) = (published.len(), lost, repeated);
     assert_eq!(lost, 0);
+    assert!(was_hit, "no fault met a message under way");
     assert!(repeated == 0 || matches!(protocol, Protocol::Kafka | Protocol::Amqp));
 }
 

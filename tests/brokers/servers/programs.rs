@@ -92,6 +92,7 @@ pub fn redis_cli(port: u16, command: &str) -> String {
 }
 
 /// Prepares tansu, which keeps its messages in memory. `ADVERTISED_LISTENER_URL` is still to be set.
+#[allow(dead_code, reason = "tansu.rs is a program of its own")]
 pub fn tansu() -> Option<Daemon> {
     let arguments = "broker --listener-url tcp://127.0.0.1:{port} --storage-engine memory://tansu/";
     Some(Daemon::new(program("tansu", "bin/tansu")?, arguments).copied())

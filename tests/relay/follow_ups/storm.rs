@@ -1,10 +1,11 @@
 //! Relays are killed and frozen while orders go to two subscribers. One is ordered; the other works in two steps and
-//! publishes a follow-up. `OUTBOXD_FOLLOW_UP_KILLS` sets the length of the storm.
+//! publishes a follow-up. `OUTBOXD_CHAOS_MINUTES` makes the storm longer, and enters it into the ledger.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread::sleep;
 use std::time::Duration;
 
+use outboxd_test_support::ledger::{Entry, Sums};
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::receiver::{Answer, Received, Receiver};
 use outboxd_test_support::wait_for;
@@ -16,13 +17,14 @@ use crate::stage::{PATIENCE, RelayProcess, Stage, on_every_database};
 /// The orders before each kill. They share a key.
 const ORDERS: usize = 10;
 const HOPS: usize = 3;
+const KILLS_MIN: usize = 6;
 
 on_every_database! {
     killed_relays_make_each_copy_and_each_follow_up_once,
 }
 
 fn killed_relays_make_each_copy_and_each_follow_up_once(stage: Stage) {
-    storm(&stage, |relay| {
+    storm(&stage, |relay, _| {
         relay.signal("-STOP");
         sleep(Duration::from_millis(2500));
         relay.signal("-CONT");
@@ -32,21 +34,23 @@ fn killed_relays_make_each_copy_and_each_follow_up_once(stage: Stage) {
 #[test]
 fn a_postgres_that_crashes_keeps_each_copy_and_each_follow_up_once() {
     let server = TestPostgres::start();
-    storm(&Stage::on(server.database()), |_| {
+    storm(&Stage::on(server.database()), |_, sums| {
+        sums.database_crashes += 1;
         server.kill();
         server.restart();
     });
 }
 
 /// Kills relays amid their work. `worse` happens after every tenth kill, and gets the other relay.
-fn storm(stage: &Stage, worse: impl Fn(&RelayProcess)) {
-    let kills = std::env::var("OUTBOXD_FOLLOW_UP_KILLS").map_or(6, |kills| kills.parse().expect("a number"));
+fn storm(stage: &Stage, worse: impl Fn(&RelayProcess, &mut Sums)) {
+    let mut entry = Entry::begin(&format!("follow-ups on {}", stage.database.split(':').next().unwrap()));
     let receiver = Receiver::start();
     install(stage, &receiver);
-    let mut dice = fastrand::Rng::with_seed(kills as u64);
+    let mut dice = fastrand::Rng::with_seed(KILLS_MIN as u64);
     let mut relays = [stage.relay(), stage.relay()];
 
-    for kill in 0..kills {
+    while entry.sums.kills < KILLS_MIN || entry.goes_on() {
+        let kill = entry.sums.kills;
         relays[0].wait_for_log("delivering from");
         stage.publish("verbs", r#"{"do": "loop"}"#);
         let order =
@@ -56,11 +60,13 @@ fn storm(stage: &Stage, worse: impl Fn(&RelayProcess)) {
         assert!(wait_for(PATIENCE, || receiver.count() >= amid), "the relays stand still");
         relays[0] = stage.relay();
         relays.reverse();
+        entry.sums.kills += 1;
         if kill % 10 == 3 {
-            worse(&relays[0]);
+            worse(&relays[0], &mut entry.sums);
         }
     }
 
+    let kills = entry.sums.kills;
     let orders = kills * ORDERS;
     let mut ends = ["orders", "lake/orders", "verbs/orders", "next"]
         .map(|topic| (topic.to_owned(), json!([orders, 0, 0])))
@@ -70,7 +76,7 @@ fn storm(stage: &Stage, worse: impl Fn(&RelayProcess)) {
     wait_for(PATIENCE * 2, || counts(stage) == ends);
     assert_eq!(counts(stage), ends);
     assert_each_came_under_one_id(&receiver.received(), orders);
-    println!("{kills} kills, {orders} orders, {} repeated requests", receiver.count() - 4 * orders);
+    (entry.sums.messages, entry.sums.duplicates) = (4 * orders, receiver.count() - 4 * orders);
 }
 
 fn install(stage: &Stage, receiver: &Receiver) {

@@ -7,6 +7,7 @@ pub mod browser;
 pub mod clock;
 pub mod disk;
 pub mod guests;
+pub mod ledger;
 pub mod mysql;
 pub mod pgbouncer;
 pub mod planted;

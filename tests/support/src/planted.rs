@@ -32,6 +32,8 @@ pub enum Suite {
     Store,
     /// `tests/sandbox`: plugins and their requests.
     Sandbox,
+    /// `tests/brokers`: the real binary with servers.
+    Brokers,
     /// Unit tests beside the code.
     Unit,
 }
@@ -66,17 +68,17 @@ const fn sandboxed(
     Bug { number, what, place, suite: Suite::Sandbox, tests, breaks, within: Duration::from_secs(60) }
 }
 
-/// Every run looks for the bugs up to this number.
-const FAST_MAX: u32 = 12;
+const fn brokered(number: u32, what: &'static str, tests: &'static str, breaks: &'static [&'static str]) -> Bug {
+    Bug { number, what, place: "brokers", suite: Suite::Brokers, tests, breaks, within: Duration::from_secs(120) }
+}
 
 /// The time in which the tests of a bug pass without it, on a busy machine too.
 const SOUND_WITHIN: Duration = Duration::from_secs(120);
 
 #[rustfmt::skip]
 pub const BUGS: &[Bug] = &[
-    // The bugs up to `FAST_MAX`.
     simulated(1, "settle without a fence", "store: memory", STORM, &["a settle without its lease changed something"]),
-    stored(1, "settle without a fence", "a_lost_lease_changes_nothing", &["settle::memory::a_lost_lease_changes_nothing", "settle::sqlite::a_lost_lease_changes_nothing", "settle::postgres::a_lost_lease_changes_nothing"]),
+    stored(1, "settle without a fence", "a_lost_lease_changes_nothing", &["settle::memory::a_lost_lease_changes_nothing", "settle::sqlite::a_lost_lease_changes_nothing", "settle::postgres::a_lost_lease_changes_nothing", "settle::mysql::a_lost_lease_changes_nothing"]),
     simulated(2, "a release is fenced by the attempt", "store: memory", STORM, &["a settle without its lease changed something"]),
     stored(2, "a release is fenced by the attempt", "a_lease_releases_once", &["lease::memory::a_lease_releases_once", "lease::sqlite::a_lease_releases_once", "lease::postgres::a_lease_releases_once"]),
     simulated(3, "a settle is fenced by the attempt, which a redrive starts anew", "store: memory", STORM, &["a settle without its lease changed something"]),
@@ -91,13 +93,12 @@ pub const BUGS: &[Bug] = &[
     simulated(10, "settled before the call ended", "relay: attempt.rs", CALM, &["Delivered does not follow from"]),
     simulated(11, "max_attempts off by one", "core: decide.rs", CALM, &["attempt 4 of 4: Pending"]),
     simulated(12, "a renewal's answer is ignored", "relay: leases.rs", STORM, &["a call went on after its relay was told that the lease is lost"]),
-    // The remaining bugs.
     stored(13, "a lease ends by the host's clock", "clocks::", &["clocks::ahead::a_renewed_lease_lasts_from_now", "clocks::behind::a_lost_lease_is_not_renewed"]),
-    stored(14, "lapses are never reset", "a_settle_forgets_the_lapses", &["settle::memory::a_settle_forgets_the_lapses", "settle::sqlite::a_settle_forgets_the_lapses", "settle::postgres::a_settle_forgets_the_lapses"]),
+    stored(14, "lapses are never reset", "a_settle_forgets_the_lapses", &["settle::memory::a_settle_forgets_the_lapses", "settle::sqlite::a_settle_forgets_the_lapses", "settle::postgres::a_settle_forgets_the_lapses", "settle::mysql::a_settle_forgets_the_lapses"]),
     stored(15, "every lapse is counted twice", "a_lapsed_lease_is_counted", &["claim::memory::a_lapsed_lease_is_counted", "claim::sqlite::a_lapsed_lease_is_counted", "claim::postgres::a_lapsed_lease_is_counted"]),
     simulated(16, "the last life is not spent alone", "relay: attempt.rs", POISON, &["all killers end crashed, and nothing beside them"]),
     simulated(17, "a release keeps the attempt", "store: memory", STORM, &["attempts rise by one at each claim"]),
-    stored(17, "a release keeps the attempt", "a_release_gives_the_attempt_back", &["lease::memory::a_release_gives_the_attempt_back", "lease::sqlite::a_release_gives_the_attempt_back", "lease::postgres::a_release_gives_the_attempt_back"]),
+    stored(17, "a release keeps the attempt", "a_release_gives_the_attempt_back", &["lease::memory::a_release_gives_the_attempt_back", "lease::sqlite::a_release_gives_the_attempt_back", "lease::postgres::a_release_gives_the_attempt_back", "lease::mysql::a_release_gives_the_attempt_back"]),
     simulated(18, "parking spends attempts", "core: health.rs", STORM, &["which the plugin was parked for"]),
     simulated(19, "a parked topic never resumes", "core: health.rs", STORM, &["messages never ended"]),
     simulated(20, "a lone poison parks a healthy version", "core: health.rs", CALM, &["one message parked a healthy plugin"]),
@@ -116,16 +117,19 @@ pub const BUGS: &[Bug] = &[
     simulated(34, "a retry or a cancel publishes", "core: claim.rs", SEQUELS, &["are not those of its end"]),
     simulated(35, "a copy is made without a fence", "store: memory", SEQUELS, &["are not those of its end"]),
     simulated(36, "a checkpoint is saved without a fence", "store: memory", SEQUELS, &["a checkpoint was saved without its lease"]),
+    stored(37, "a frozen relay keeps its locks on MySQL", "a_relay_that_freezes_amid_a_claim", &["the lock is gone"]),
+    stored(38, "a follow-up is published without a fence on MySQL", "a_lost_lease_publishes_nothing", &["sequels::mysql::a_lost_lease_publishes_nothing"]),
+    simulated(39, "a limited key has a turn too many", "core: turns.rs", STORM, &["may be under way"]),
+    simulated(40, "the second message of an ordered key gets the turn", "core: turns.rs", STORM, &["which is the earlier of its key|of one key are under way at once"]),
+    brokered(41, "a send without a confirmation counts as delivered", "nats::a_cut_between", &["left: String(\"delivered\")"]),
+    brokered(42, "each attempt has another id", "nats::a_storm", &["a copy has another id than its message"]),
+    brokered(43, "RabbitMQ may drop an unroutable message", "a_message_waits_for_its_queue", &["real::rabbitmq::a_message_waits_for_its_queue"]),
 ];
 
 /// Runs `suite`, which is this very program, once for each of its bugs; fails with a list of those that were not found.
-/// Beyond `FAST_MAX` it looks only for the simulation's bugs: `OUTBOXD_PLANTED_BUGS=all` looks for all, which takes a
-/// server or a compiler each.
 pub fn every_bug_is_found(suite: Suite) {
     let mut missed = Vec::new();
-    let all = std::env::var("OUTBOXD_PLANTED_BUGS").is_ok_and(|which| which == "all");
-    let is_due = |bug: &&Bug| all || bug.number <= FAST_MAX || suite == Suite::Simulation;
-    let due: Vec<&Bug> = BUGS.iter().filter(|bug| bug.suite == suite).filter(is_due).collect();
+    let due: Vec<&Bug> = BUGS.iter().filter(|bug| bug.suite == suite).collect();
     for tests in due.iter().map(|bug| bug.tests).collect::<BTreeSet<_>>() {
         let (ended, said) = run(tests, 0, Duration::from_secs(1), SOUND_WITHIN);
         assert_eq!(ended, Some(true), "without a bug, {tests} did not pass; it said:\n{}", tail(&said));

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, Settlement};
+use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, Settlement, planted};
 use uuid::Uuid;
 
 use super::MySql;
@@ -140,7 +140,9 @@ impl MySql {
                 if !writes.told.is_empty() || !writes.follow_ups.is_empty() {
                     let locked: Vec<Locked> = session.send().await?;
                     found.extend(locked.iter().filter_map(Locked::held));
-                    for (_, insert) in writes.follow_ups.iter().filter(|(held, _)| found.contains(held)) {
+                    for (_, insert) in
+                        writes.follow_ups.iter().filter(|(held, _)| planted!(38, true, found.contains(held)))
+                    {
                         session.queue(insert.clone());
                     }
                     tell_keys(session, &writes.ended, &locked, |one| writes.told.get(&one.held()?).cloned()).await?;

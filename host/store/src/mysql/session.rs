@@ -33,7 +33,8 @@ impl<'c> Session<'c> {
     /// Queues the start of a transaction. The server ends it after a silence of `silence_max`, so the locks of a relay
     /// that freezes or loses its network hide no messages for longer.
     pub(super) fn begin(&mut self, silence_max: Duration) {
-        self.queue(fill!("set wait_timeout = ?1; start transaction", whole_seconds(silence_max)));
+        let seconds = outboxd_core::planted!(37, SILENCE_S_MAX, whole_seconds(silence_max));
+        self.queue(fill!("set wait_timeout = ?1; start transaction", seconds));
     }
 
     /// Queues the end of a transaction.

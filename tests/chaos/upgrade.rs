@@ -1,0 +1,89 @@
+//! An upgrade under fire, and the way back: released relays and today's share a database, and are killed all the while.
+//! All run the released plugin.
+
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use outboxd_test_support::tools::tool;
+use outboxd_test_support::wait_for;
+
+use crate::nemesis::{Curfew, Numbers, harass_database, harass_relay};
+use crate::round::{Market, Rare, Round, alone, block_on};
+use crate::seed::Seed;
+use crate::server::Server;
+use crate::stage::{Build, Lapses, Relay, Stage};
+use crate::storm::{RELAYS, ROUND_MAX, THINK_MAX, duplicates_max};
+use crate::truth;
+
+/// The faults of each step.
+const FAULTS: Numbers = Numbers { kills: 60, pauses: 4, leaves: 4, database_kills: 3, ..Numbers::NONE };
+/// The first process of a program compiles the plugin within this time.
+const DELIVERS_WITHIN: Duration = Duration::from_secs(120);
+
+struct Step {
+    relays_of_today: u32,
+    migrate: &'static str,
+    /// The version of the schema at the end of the step.
+    schema: i64,
+}
+
+const STEPS: [Step; 5] = [
+    Step { relays_of_today: 0, migrate: "auto", schema: 4 },
+    Step { relays_of_today: 2, migrate: "off", schema: 4 },
+    Step { relays_of_today: 2, migrate: "auto", schema: 5 },
+    Step { relays_of_today: 4, migrate: "auto", schema: 5 },
+    Step { relays_of_today: 0, migrate: "auto", schema: 5 },
+];
+
+#[test]
+fn nothing_is_lost_on_postgres() {
+    let _alone = alone();
+    let Some(released) = tool("released") else { return };
+    Round::repeat("upgrade on postgres", |seed| upgrade(&released, Some(&Server::postgres()), seed));
+}
+
+#[test]
+fn nothing_is_lost_on_sqlite() {
+    let _alone = alone();
+    let Some(released) = tool("released") else { return };
+    Round::repeat("upgrade on sqlite", |seed| upgrade(&released, None, seed));
+}
+
+fn upgrade(released: &Path, server: Option<&Server>, seed: Seed) -> Round {
+    let (old, new) = (released.join("outboxd"), Build::of_today().program);
+    let build = Build { program: old.clone(), webhook: released.join("webhook.wasm") };
+    let stage = Stage::of(build, server.map(|server| server.url.clone()), Lapses::Many, THINK_MAX);
+    let market = Market::open(&stage, stage.database(), seed);
+    let mut relays: Vec<_> = (0..RELAYS).map(|_| stage.relay()).collect();
+    relays.iter_mut().for_each(Relay::start);
+    relays.iter().for_each(|relay| wait_for_a_delivery(&stage, relay));
+
+    let (began, mut seeds) = (Instant::now(), seed.stream("steps"));
+    for step in STEPS {
+        let (seed, curfew) = (Seed(seeds.u64(..)), Curfew(Instant::now() + ROUND_MAX));
+        thread::scope(|scope| {
+            for relay in &mut relays {
+                relay.kill();
+                relay.install(if relay.number < step.relays_of_today { &new } else { &old }, step.migrate);
+                relay.start();
+                scope.spawn(|| harass_relay(relay, RELAYS, &FAULTS, seed, curfew));
+            }
+            if let Some(server) = server {
+                harass_database(server, &stage.faults, &FAULTS, seed, curfew);
+            }
+        });
+        relays.iter().for_each(|relay| wait_for_a_delivery(&stage, relay));
+        assert_eq!(block_on(truth::schema_version(stage.database())), step.schema);
+    }
+
+    let round = market.reckon(&stage, seed, began.elapsed());
+    drop(relays);
+    round.judged(stage, duplicates_max).must_have_seen(&[Rare::Recovered, Rare::Duplicate, Rare::InOrder])
+}
+
+/// A relay that never works would lose nothing either.
+fn wait_for_a_delivery(stage: &Stage, relay: &Relay<'_>) {
+    let has_sent = || stage.sink.first_since(UNIX_EPOCH, |sent| sent.incarnation == relay.incarnation()).is_some();
+    assert!(wait_for(DELIVERS_WITHIN, has_sent), "relay {} delivers nothing:\n{}", relay.number, relay.log());
+}

@@ -38,7 +38,10 @@ pub(crate) struct ResponseBody {
     waits: BodyWaits,
     /// More came than the budget held. The part that fitted was passed on.
     is_spent: bool,
-    timer: Pin<Box<Sleep>>,
+    /// The time by which the next bytes must come.
+    due: Instant,
+    /// Set only for a wait: most bodies come with their head.
+    timer: Option<Pin<Box<Sleep>>>,
     _under_way: OwnedSemaphorePermit,
 }
 
@@ -65,7 +68,6 @@ impl ResponseBody {
         waits: BodyWaits,
         under_way: OwnedSemaphorePermit,
     ) -> Self {
-        let timer = Box::pin(sleep_until(waits.next()));
         ResponseBody {
             body,
             left,
@@ -74,7 +76,8 @@ impl ResponseBody {
             awaited: None,
             waits,
             is_spent: false,
-            timer,
+            due: waits.next(),
+            timer: None,
             _under_way: under_way,
         }
     }
@@ -85,10 +88,10 @@ impl ResponseBody {
                 return Poll::Ready(Some(Err(EgressError::DownloadSpent)));
             }
             let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
-                std::task::ready!(self.timer.as_mut().poll(cx));
+                std::task::ready!(self.timer.get_or_insert_with(|| Box::pin(sleep_until(self.due))).as_mut().poll(cx));
                 return Poll::Ready(Some(Err(EgressError::BetweenBytesTimeout)));
             };
-            self.timer.as_mut().reset(self.waits.next());
+            (self.due, self.timer) = (self.waits.next(), None);
             match frame {
                 None => return Poll::Ready(None),
                 Some(Err(error)) => return Poll::Ready(Some(Err(error))),

@@ -13,7 +13,8 @@ use crate::brokers::Brokers;
 use crate::plugin::secrets::Secrets;
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-const IDLE_PER_HOST_MAX: usize = 32;
+/// A plugin that runs more calls at once than this opens connections again and again.
+const IDLE_PER_HOST_MAX: usize = 128;
 const RESPONSE_HEADERS_MAX: usize = 128;
 const RESPONSE_HEAD_BYTES_MAX: usize = 64 << 10;
 

@@ -109,6 +109,9 @@ pub(crate) fn strip(headers: HeaderMap) -> Result<HeaderMap, EgressError> {
     if headers.len() > HEADERS_MAX || bytes > HEADER_BYTES_MAX {
         return Err(EgressError::HeadersTooLarge);
     }
+    if !headers.keys().any(is_the_hosts) {
+        return Ok(headers);
+    }
     // A header that `connection` names is hop-by-hop as well.
     let named: Vec<HeaderName> = headers
         .get_all(header::CONNECTION)

@@ -220,6 +220,8 @@ impl CallEgress {
         let mut response = std::pin::pin!(client.request(request));
         let connected = async { connection.wait_for_connection_metadata().await.is_some() };
         let early = tokio::select! {
+            // The request goes first: if it finds a connection in the pool, no timer is set and no task is woken.
+            biased;
             response = &mut response => Some(response),
             connected = timeout(waits.connect, connected) => match connected {
                 Ok(_) => None,

@@ -50,7 +50,8 @@ pub(super) struct GrantedSecrets {
 /// The host's side of one call: the data of its store.
 pub(crate) struct CallState {
     /// Made when the guest first asks for it. Many guests never do, and it takes as long as a short call.
-    wasi: Option<WasiCtx>,
+    wasi: Option<Box<WasiCtx>>,
+    pub(super) wall_clock: CoarseWallClock,
     http: WasiHttpCtx,
     /// Must be dropped before the table: the bodies in the table would end as if they were complete.
     hooks: EgressHooks,
@@ -129,6 +130,7 @@ impl CallState {
         table.set_max_capacity(HANDLES_MAX);
         CallState {
             wasi: None,
+            wall_clock: CoarseWallClock,
             http,
             table,
             hooks: EgressHooks::new(egress.clone()),
@@ -193,7 +195,7 @@ impl CallState {
 
 impl WasiView for CallState {
     fn ctx(&mut self) -> WasiCtxView<'_> {
-        let ctx = self.wasi.get_or_insert_with(|| wasi(&self.output, self.current_call.clone()));
+        let ctx = self.wasi.get_or_insert_with(|| wasi(&self.output, self.current_call.clone()).into());
         WasiCtxView { ctx, table: &mut self.table }
     }
 }
@@ -210,7 +212,6 @@ fn wasi(output: &GuestOutput, granted_tcp: Option<CurrentCall>) -> WasiCtx {
     wasi.stdout(output.stdout())
         .stderr(output.stderr())
         .max_random_size(RANDOM_BYTES_MAX)
-        .wall_clock(CoarseWallClock)
         .monotonic_clock(CoarseMonotonicClock(Instant::now()))
         .allow_tcp(false)
         .allow_udp(false)

@@ -1,21 +1,33 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use wasmtime_wasi::{HostMonotonicClock, HostWallClock};
+use wasmtime::component::{HasSelf, Linker};
+use wasmtime_wasi::HostMonotonicClock;
+use wasmtime_wasi::p2::bindings::clocks::wall_clock::{self, Datetime};
 
 /// The step of a guest's clocks: fine enough for timestamps, too coarse to spy on its neighbours by timing.
 const STEP: Duration = Duration::from_millis(1);
 
 pub(crate) struct CoarseWallClock;
 
-impl HostWallClock for CoarseWallClock {
-    fn resolution(&self) -> Duration {
-        STEP
-    }
+/// Links the wall clock past WASI's context. A signature needs the time, and would else pay for all of WASI.
+pub(super) fn add_to_linker<T>(
+    linker: &mut Linker<T>,
+    clock: fn(&mut T) -> &mut CoarseWallClock,
+) -> wasmtime::Result<()> {
+    wall_clock::add_to_linker::<T, HasSelf<CoarseWallClock>>(linker.allow_shadowing(true), clock)?;
+    linker.allow_shadowing(false);
+    Ok(())
+}
 
-    fn now(&self) -> Duration {
+impl wall_clock::Host for CoarseWallClock {
+    fn now(&mut self) -> wasmtime::Result<Datetime> {
         // A clock before 1970 gives zero instead of a panic.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Duration::from_millis(u64::try_from(now.as_millis()).unwrap_or(u64::MAX))
+        Ok(Datetime { seconds: now.as_secs(), nanoseconds: now.subsec_millis() * STEP.subsec_nanos() })
+    }
+
+    fn resolution(&mut self) -> wasmtime::Result<Datetime> {
+        Ok(Datetime { seconds: 0, nanoseconds: STEP.subsec_nanos() })
     }
 }
 

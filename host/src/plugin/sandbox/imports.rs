@@ -141,13 +141,14 @@ async fn send(egress: CallEgress, request: wit::http::Request) -> Result<wit::ht
     if request.headers.len() > 1000 {
         return Err(refused(EgressError::HeadersTooLarge));
     }
-    let mut headers = http::HeaderMap::with_capacity(request.headers.len());
+    // The client adds `host` and `content-length`.
+    let mut headers = http::HeaderMap::with_capacity(request.headers.len() + 2);
     for (name, value) in &request.headers {
-        let shown = safe_text(name, 80);
+        let shown = || safe_text(name, 80);
         let name = http::HeaderName::from_bytes(name.as_bytes())
-            .map_err(|_| malformed(format!("{shown:?} is no header name"), name))?;
+            .map_err(|_| malformed(format!("{:?} is no header name", shown()), name))?;
         let value = http::HeaderValue::from_bytes(value.as_bytes()).map_err(|_| {
-            malformed(format!("the value of header {shown:?} has line breaks or control characters"), value)
+            malformed(format!("the value of header {:?} has line breaks or control characters", shown()), value)
         })?;
         headers.append(name, value);
     }
@@ -156,7 +157,7 @@ async fn send(egress: CallEgress, request: wit::http::Request) -> Result<wit::ht
     let (status, headers, body) = egress.send_whole(ticket, request.body.into(), total).await?;
     let text = |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
     let headers = headers.iter().map(|(name, value)| (name.as_str().to_string(), text(value))).collect();
-    Ok(wit::http::Response { status, headers, body: body.to_vec() })
+    Ok(wit::http::Response { status, headers, body: body.into() })
 }
 
 fn to_wit(error: &EgressError) -> wit::http::HttpError {

@@ -11,9 +11,9 @@ use super::bindings::HostSide;
 use super::call_state::CallState;
 use super::engine::{Pooling, guest_engine};
 use super::limiter::MemoryBudget;
-use super::sockets;
 use super::threads::GuestThreads;
 use super::ticker::Ticker;
+use super::{clock, sockets};
 use crate::brokers::Brokers;
 use crate::plugin::compile::Compiler;
 use crate::plugin::egress::{
@@ -143,6 +143,7 @@ fn linker(engine: &Engine, profile: Profile) -> wasmtime::Result<Linker<CallStat
         }
         Profile::Minimal => wasmtime_wasi::p2::add_to_linker_proxy_interfaces_async(&mut linker)?,
     }
+    clock::add_to_linker(&mut linker, |state: &mut CallState| &mut state.wall_clock)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
     wasmtime_wasi_config::add_to_linker(&mut linker, |state: &mut CallState| WasiConfig::from(&*state.settings))?;
     HostSide::add_to_linker::<_, wasmtime::component::HasSelf<_>>(&mut linker, |state: &mut CallState| state)?;

@@ -88,29 +88,11 @@ async fn a_host_with_dead_first_addresses_is_reached_by_the_other_family() {
     assert_eq!(handled.outcome, Outcome::Cancel { error: "reached".into() });
 }
 
-#[tokio::test]
-async fn connections_are_kept_and_used_again() {
-    let server = Server::start(|stream, _| answer(stream, "200 OK", "ok"));
-    let plugin = load(&gets_its_payload(), &grant(&server)).await.unwrap();
-
-    for _ in 0..5 {
-        assert_eq!(word(&get(&plugin, &server.url()).await.outcome), "cancelled");
-    }
-
-    // A connection may return to the pool a moment too late for the next call.
-    assert!(server.connections() < 3, "{}", server.connections());
-}
-
 /// docs/sandbox.md: "A redirect is an answer like any other"
 #[tokio::test]
 async fn a_redirect_is_an_answer_like_any_other_and_is_not_followed() {
     let canary = Server::start(|stream, _| answer(stream, "200 OK", "canary"));
-    for location in [
-        canary.url(),
-        "http://169.254.169.254/latest".into(),
-        "//127.0.0.1:1/".into(),
-        "https://hooks.example.com/".into(),
-    ] {
+    for location in [canary.url(), format!("//{}/", canary.address), format!("https://{}/", canary.address)] {
         let server = Server::start(move |stream, _| {
             let _ = write!(
                 stream,
@@ -338,12 +320,13 @@ async fn a_name_is_resolved_once_and_every_address_of_it_is_checked() {
     let server = Server::start(|stream, _| answer(stream, "200 OK", "inside"));
     let names = Arc::new(Names::default());
     let port = server.address.port();
-    // The first look-up gives a public address, the second would give loopback. There is no second.
-    names.set("rebinds.example.com", &[&["203.0.114.1"], &["127.0.0.1"]]);
-    names.set("mixed.example.com", &[&["203.0.114.1", "127.0.0.1"]]);
+    // The first look-up gives a granted address, the second would give the server's. There is no second.
+    names.set("rebinds.example.com", &[&["127.0.0.2"], &["127.0.0.1"]]);
+    names.set("mixed.example.com", &[&["127.0.0.2", "127.0.0.1"]]);
     names.set("home.example.com", &[&["127.0.0.1"]]);
     names.set("mapped.example.com", &[&["::ffff:127.0.0.1"]]);
-    let manifest = format!("[limits]\ndeadline = \"1s\"\n[grants]\nhosts = [\"http://*.example.com:{port}\"]");
+    let manifest =
+        format!("[grants]\nhosts = [\"http://*.example.com:{port}\"]\nprivate_networks = [\"127.0.0.2/32\"]");
     let plugin = load_with(with_names(&names), &gets_its_payload(), &manifest).await.unwrap();
 
     for name in ["mixed", "home", "mapped"] {

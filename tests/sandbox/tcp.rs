@@ -124,13 +124,13 @@ fn with_names(names: &Arc<Names>) -> SandboxOptions {
 async fn a_granted_name_is_looked_up_and_every_address_of_it_is_checked() {
     let peer = Peer::start();
     let name = format!("redis.test:{}", peer.port());
-    let networks = "private_networks = [\"127.0.0.0/8\"]";
+    let networks = "private_networks = [\"127.0.0.1/32\"]";
     for (addresses, networks, reached) in [
         (&["127.0.0.1"][..], networks, true),
         (&["127.0.0.1"], "", false),
-        (&["127.0.0.1", "10.0.0.1"], networks, false),
-        (&["10.0.0.1", "127.0.0.1"], networks, false),
-        (&["::ffff:169.254.169.254", "127.0.0.1"], networks, false),
+        (&["127.0.0.1", "127.0.0.2"], networks, false),
+        (&["127.0.0.2", "127.0.0.1"], networks, false),
+        (&["::ffff:127.0.0.2", "127.0.0.1"], networks, false),
     ] {
         let names = Arc::new(Names::default());
         names.set("redis.test", &[addresses]);
@@ -151,8 +151,8 @@ async fn a_name_that_changes_its_mind_is_not_followed() {
     let peer = Peer::start();
     let name = format!("redis.test:{}", peer.port());
     let names = Arc::new(Names::default());
-    names.set("redis.test", &[&["203.0.114.9"], &["127.0.0.1"]]);
-    let manifest = format!("[limits]\ndeadline = \"1s\"\n[grants]\ntcp = [\"{name}\"]");
+    names.set("redis.test", &[&["127.0.0.2"], &["127.0.0.1"]]);
+    let manifest = format!("[grants]\ntcp = [\"{name}\"]\nprivate_networks = [\"127.0.0.2/32\"]");
     let plugin = load(with_names(&names), std::slice::from_ref(&name), &manifest).await;
 
     for _ in 0..2 {
@@ -310,8 +310,9 @@ async fn a_name_whose_look_up_lasts_until_the_deadline_has_failed() {
 #[tokio::test]
 async fn each_look_up_is_paid_for() {
     let names = Arc::new(Names::default());
-    names.set("redis.test", &[&["203.0.114.9"]]);
-    let manifest = "[limits]\nrequests = 2\n[grants]\ntcp = [\"redis.test:6379\"]";
+    names.set("redis.test", &[&["127.0.0.2"]]);
+    let manifest =
+        "[limits]\nrequests = 2\n[grants]\ntcp = [\"redis.test:6379\"]\nprivate_networks = [\"127.0.0.2/32\"]";
     let plugin = load(with_names(&names), &["redis.test:6379".into()], manifest).await;
 
     let said = told(&plugin, json!({ "do": "look-up", "address": "redis.test:6379", "times": 3 })).await;

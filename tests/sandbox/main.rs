@@ -5,6 +5,8 @@
 mod collisions;
 /// The compiler's own process, and its bounds.
 mod compiler;
+/// Connections to targets between two requests.
+mod connections;
 /// The facts that a plugin is told.
 mod contract;
 /// What leaves a plugin, and what comes back.

@@ -1,7 +1,7 @@
 //! The book of each plugin: its calls, the messages that wait for one, its pace and its rate.
 //!
 //! A plugin has a caller for each call that may run at once: a task that takes one message after the other. A task for each message
-//! would cost 2 µs more (docs/performance.md).
+//! would cost 2 µs more.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

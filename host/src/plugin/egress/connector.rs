@@ -4,27 +4,23 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use http::Uri;
-use hyper_util::client::legacy::connect::{Connected, Connection};
-use hyper_util::rt::TokioIo;
 use outboxd_core::planted;
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::addresses::AddressGuard;
+use super::connection::Connection;
 use super::destination::{Destination, Host, Scheme};
 use super::error::EgressError;
-use super::receipt::RawStatus;
+use super::stream::{Carrier, Stream};
 
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -69,10 +65,9 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    async fn connect(self, uri: Uri) -> Result<TokioIo<Stream>, EgressError> {
-        let destination = Destination::of(&uri).map_err(EgressError::Denied)?;
-        let addresses = self.addresses(&destination).await?;
-        planted!(32, drop(self.addresses(&destination).await));
+    pub(super) async fn connect(&self, destination: &Destination) -> Result<Connection, EgressError> {
+        let addresses = self.addresses(destination).await?;
+        planted!(32, drop(self.addresses(destination).await));
         let tcp = connect_first(&addresses).await?;
         // A failure costs latency, nothing else.
         tcp.set_nodelay(true).ok();
@@ -80,8 +75,7 @@ impl Connector {
             Scheme::Http => Carrier::Plain(tcp),
             Scheme::Https => Carrier::Tls(Box::new(self.handshake(&destination.host, tcp).await?)),
         };
-        let permit = self.idle_connections.try_acquire_owned().ok();
-        Ok(TokioIo::new(Stream { carrier, permit, raw_status: RawStatus::default(), has_asked: false }))
+        Connection::over(Stream::new(carrier), self.idle_connections.clone().try_acquire_owned().ok()).await
     }
 
     /// The addresses that may be tried. A single refused address refuses the name: a name with a public and a private
@@ -183,90 +177,6 @@ async fn connect(address: SocketAddr) -> Result<TcpStream, EgressError> {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(EgressError::Connect(format!("{address}: {error}"))),
         Err(_) => Err(EgressError::ConnectTimeout),
-    }
-}
-
-impl tower_service::Service<Uri> for Connector {
-    type Response = TokioIo<Stream>;
-    type Error = EgressError;
-    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, EgressError>> + Send>>;
-
-    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), EgressError>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, uri: Uri) -> Self::Future {
-        Box::pin(self.clone().connect(uri))
-    }
-}
-
-/// A connection, with a permit if it may be kept for a next request.
-pub(crate) struct Stream {
-    carrier: Carrier,
-    permit: Option<OwnedSemaphorePermit>,
-    raw_status: RawStatus,
-    /// A request was sent, and nothing came since: the next bytes begin its answer.
-    has_asked: bool,
-}
-
-/// The bytes' way, encrypted or not.
-enum Carrier {
-    Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
-}
-
-impl Connection for Stream {
-    fn connected(&self) -> Connected {
-        let connected = Connected::new().extra(self.raw_status.clone());
-        if self.permit.is_none() {
-            connected.poison();
-        }
-        connected
-    }
-}
-
-impl AsyncRead for Stream {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let (this, before) = (self.get_mut(), buffer.filled().len());
-        let polled = match &mut this.carrier {
-            Carrier::Plain(tcp) => Pin::new(tcp).poll_read(cx, buffer),
-            Carrier::Tls(tls) => Pin::new(tls).poll_read(cx, buffer),
-        };
-        let came = &buffer.filled()[before..];
-        if this.has_asked && !came.is_empty() {
-            this.has_asked = false;
-            this.raw_status.begin(came);
-        }
-        polled
-    }
-}
-
-impl AsyncWrite for Stream {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let this = self.get_mut();
-        if !this.has_asked {
-            this.has_asked = true;
-            // The answer before belongs to another request.
-            this.raw_status.forget();
-        }
-        match &mut this.carrier {
-            Carrier::Plain(tcp) => Pin::new(tcp).poll_write(cx, bytes),
-            Carrier::Tls(tls) => Pin::new(tls).poll_write(cx, bytes),
-        }
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.get_mut().carrier {
-            Carrier::Plain(tcp) => Pin::new(tcp).poll_flush(cx),
-            Carrier::Tls(tls) => Pin::new(tls).poll_flush(cx),
-        }
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.get_mut().carrier {
-            Carrier::Plain(tcp) => Pin::new(tcp).poll_shutdown(cx),
-            Carrier::Tls(tls) => Pin::new(tls).poll_shutdown(cx),
-        }
     }
 }
 

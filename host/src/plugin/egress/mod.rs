@@ -3,7 +3,7 @@
 //! The guard has two pure parts: [`policy`] admits a request by its URL, [`addresses`] admits the addresses that its
 //! name leads to. [`connector`] resolves a name once, and connects only to an admitted address.
 //!
-//! A version sends through its [`gateway`], which owns a pool of connections. [`call`] holds the budget of one call;
+//! A version sends through its [`gateway`], which owns a [`pool`] of connections. [`call`] holds the budget of one call;
 //! [`send`] carries a request out under it, [`hooks`] does so for `wasi:http`, [`tcp`] for raw connections,
 //! [`broker_send`] for brokers. [`notes`] tells the outcome what was seen. [`aws`] signs a request that asks for it.
 //!
@@ -16,6 +16,7 @@ mod broker_ids;
 mod broker_script;
 mod broker_send;
 mod call;
+mod connection;
 mod connector;
 mod destination;
 mod error;
@@ -27,10 +28,12 @@ mod notes;
 mod origin;
 mod percent;
 mod policy;
+mod pool;
 mod receipt;
 mod script;
 mod send;
 mod sigv4;
+mod stream;
 mod target;
 mod tcp;
 mod tcp_peer;

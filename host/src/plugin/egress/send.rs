@@ -1,9 +1,8 @@
 use std::time::{Duration, SystemTime};
 
 use http::header::{HeaderMap, HeaderValue, USER_AGENT};
-use http::{Extensions, Method, Request, Response};
+use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty};
-use hyper_util::client::legacy::connect::capture_connection;
 use outboxd_core::Target;
 use secrecy::ExposeSecret;
 use tokio::sync::OwnedSemaphorePermit;
@@ -13,13 +12,14 @@ use tracing::debug;
 use super::aws;
 use super::body::{AnswerBody, BodyWaits, RequestBody, ResponseBody};
 use super::call::CallEgress;
+use super::connection::to_origin_form;
 use super::destination::Destination;
 use super::error::EgressError;
 use super::exchanges::PendingExchange;
 use super::gateway::Transport;
 use super::origin::Asked;
 use super::policy::{self, Piece};
-use super::receipt::{RawStatus, is_receipt};
+use super::receipt::is_receipt;
 use super::script::WrittenUrl;
 use super::sigv4::AwsSigner;
 use super::target::{Awaited, Signal};
@@ -106,7 +106,9 @@ impl CallEgress {
         *request.method_mut() = method;
         *request.uri_mut() = url.uri;
         *request.headers_mut() = headers;
-        request.extensions_mut().insert(WrittenUrl(url.written));
+        if let Transport::Script(_) = self.gateway.transport {
+            request.extensions_mut().insert(WrittenUrl(url.written));
+        }
         if let Some(signer) = signer {
             request.extensions_mut().insert(signer);
         }
@@ -176,7 +178,7 @@ impl CallEgress {
         let started = Instant::now();
         let method = request.method().clone();
         let awaited = Awaited::new(&self.target_status);
-        let sent = self.exchange(request.map(|()| body), waits).await;
+        let sent = self.exchange(&destination, request.map(|()| body), waits).await;
         match &sent {
             Ok(response) => {
                 let status = response.status().as_u16();
@@ -205,55 +207,62 @@ impl CallEgress {
 
     async fn exchange(
         &self,
+        destination: &Destination,
         mut request: Request<RequestBody>,
         waits: Waits,
     ) -> Result<Response<AnswerBody>, EgressError> {
-        let client = match &self.gateway.transport {
-            Transport::Network(client) => client,
-            Transport::Script(script) => return script.answer(request).await,
+        let pool = match &self.gateway.transport {
+            Transport::Network(pool) => pool,
+            Transport::Script(script) => return Box::pin(script.answer(request)).await,
         };
         if let Some(signer) = request.extensions_mut().remove::<AwsSigner>() {
-            request = aws::signed(request, &signer).await?;
+            request = Box::pin(aws::signed(request, &signer)).await?;
         }
+        to_origin_form(&mut request, destination);
         let method = request.method().clone();
-        let mut connection = capture_connection(&mut request);
-        let mut response = std::pin::pin!(client.request(request));
-        let connected = async { connection.wait_for_connection_metadata().await.is_some() };
-        let early = tokio::select! {
-            // The request goes first: if it finds a connection in the pool, no timer is set and no task is woken.
-            biased;
-            response = &mut response => Some(response),
-            connected = timeout(waits.connect, connected) => match connected {
-                Ok(_) => None,
-                Err(_) => return Err(EgressError::ConnectTimeout),
-            },
-        };
-        let response = match early {
-            Some(response) => response.map_err(|error| cause(&error)),
-            None => match timeout(waits.first_byte, response).await {
-                Ok(response) => response.map_err(|error| cause(&error)),
-                Err(_) => Err(EgressError::FirstByteTimeout),
-            },
-        };
-        let broken = |error: hyper::Error| EgressError::Protocol(format!("the answer broke off: {error}"));
-        let error = match response {
-            Ok(response) => return Ok(response.map(|body| body.map_err(broken).boxed_unsync())),
-            Err(error) => error,
-        };
-        let mut extras = Extensions::new();
-        if let Some(connected) = connection.connection_metadata().as_ref() {
-            connected.get_extras(&mut extras);
+        loop {
+            let kept = pool.take(destination);
+            let was_kept = kept.is_some();
+            let mut connection = match kept {
+                Some(connection) => connection,
+                // The rare ways are boxed: each request would otherwise copy their state along with its own.
+                None => Box::pin(timeout(waits.connect, self.gateway.connector.connect(destination)))
+                    .await
+                    .map_err(|_| EgressError::ConnectTimeout)??,
+            };
+            let error = match timeout(waits.first_byte, connection.send(request)).await {
+                Ok(Ok(response)) => {
+                    pool.put_back(destination.clone(), connection, self.ends);
+                    let broken = |error: hyper::Error| EgressError::Protocol(format!("the answer broke off: {error}"));
+                    return Ok(response.map(|body| body.map_err(broken).boxed_unsync()));
+                }
+                Ok(Err(mut error)) => match error.take_message().filter(|_| was_kept) {
+                    // The target had closed the idle connection. Only a request that was never written is sent again.
+                    Some(unwritten) => {
+                        request = unwritten;
+                        continue;
+                    }
+                    None => cause(error.error()),
+                },
+                Err(_) => EgressError::FirstByteTimeout,
+            };
+            return self.receipt_in_spite_of(error, &method, connection.status());
         }
+    }
+
+    /// An answer without headers and body, if its status came before the error and tells enough.
+    fn receipt_in_spite_of(
+        &self,
+        error: EgressError,
+        method: &Method,
+        status: Option<StatusCode>,
+    ) -> Result<Response<AnswerBody>, EgressError> {
         let may_count = matches!(error, EgressError::Protocol(_) | EgressError::FirstByteTimeout);
-        match extras.get().and_then(RawStatus::status).filter(|status| may_count && is_receipt(&method, *status)) {
-            Some(status) => {
-                self.remember(&error);
-                let mut response = Response::new(Empty::new().map_err(|never| match never {}).boxed_unsync());
-                *response.status_mut() = status;
-                Ok(response)
-            }
-            None => Err(error),
-        }
+        let Some(status) = status.filter(|status| may_count && is_receipt(method, *status)) else { return Err(error) };
+        self.remember(&error);
+        let mut response = Response::new(Empty::new().map_err(|never| match never {}).boxed_unsync());
+        *response.status_mut() = status;
+        Ok(response)
     }
 }
 

@@ -1,4 +1,5 @@
 use std::panic::AssertUnwindSafe;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,6 +11,7 @@ use wasmtime::Store;
 use super::bindings::outboxd::plugin::messages::{Failure, Message};
 use super::call_state::{CallBounds, CallState};
 use super::cpu::CpuMeter;
+use super::errand::Errand;
 use super::guest_code::GuestCode;
 use super::instance::Instance;
 use super::output::CallFacts;
@@ -109,11 +111,12 @@ async fn call(
     };
     instance.store.data_mut().sequels = Sequels::new(control.checkpoints);
     let ended = {
-        let work = async {
+        let errand = instance.store.data().errand.clone();
+        let work = pin!(async {
             let (store, plugin) = instance.start(&code.code).await?;
             plugin.outboxd_plugin_handler().call_handle(store, message).await
-        };
-        run(sandbox, work, &bounds).await
+        });
+        run(sandbox, work, errand, &bounds).await
     };
     let allowed = deadline.saturating_duration_since(started);
     let has_answered = planted!(33, true, matches!(ended, Ended::Answered(_)));
@@ -134,7 +137,8 @@ async fn try_out(sandbox: &Sandbox, code: &GuestCode, cpu: Arc<CpuMeter>) -> Res
     let bounds = CallBounds { cpu, deadline, stop: CancellationToken::new() };
     let facts = CallFacts { plugin: setup.plugin.clone(), claim: None };
     let mut instance = Instance::new(sandbox, setup, setup.gateway.clone(), facts, bounds.clone());
-    let ended = run(sandbox, async { instance.start(&code.code).await.map(|_| Ok(())) }, &bounds).await;
+    let errand = instance.store.data().errand.clone();
+    let ended = run(sandbox, pin!(async { instance.start(&code.code).await.map(|_| Ok(())) }), errand, &bounds).await;
     let report = report(&mut instance.store, ended, &bounds, code, setup.limits.deadline);
     instance.dispose();
     match report.verdict.outcome {
@@ -147,11 +151,12 @@ async fn try_out(sandbox: &Sandbox, code: &GuestCode, cpu: Arc<CpuMeter>) -> Res
 /// dropped after it, and is never used again.
 async fn run(
     sandbox: &Sandbox,
-    work: impl Future<Output = wasmtime::Result<Result<(), Failure>>>,
+    work: Pin<&mut impl Future<Output = wasmtime::Result<Result<(), Failure>>>>,
+    errand: Errand,
     bounds: &CallBounds,
 ) -> Ended {
     let _ticking = sandbox.ticker.ticking();
-    let work = AssertUnwindSafe(bounds.cpu.measure(work)).catch_unwind();
+    let work = AssertUnwindSafe(errand.beside(bounds.cpu.measure(work))).catch_unwind();
     tokio::select! {
         // The guest goes first: while it computes, its own interrupt tells more than a drop.
         biased;
@@ -209,7 +214,6 @@ fn report(
 
 #[cfg(test)]
 mod tests {
-    use std::pin::pin;
     use std::task::Poll;
 
     use outboxd_core::{Attempt, LeaseId, Message as CoreMessage, MessageId, Payload, RetryPolicy};

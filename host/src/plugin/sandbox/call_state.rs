@@ -12,6 +12,7 @@ use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 use super::clock::{CoarseMonotonicClock, CoarseWallClock};
 use super::cpu::CpuMeter;
 use super::current_call::CurrentCall;
+use super::errand::Errand;
 use super::hoard::{HOARD_BYTES_MAX, hoard_bytes};
 use super::limiter::{MemoryBudget, StoreLimiter};
 use super::output::{CallFacts, GuestOutput};
@@ -62,6 +63,7 @@ pub(crate) struct CallState {
     pub(super) interrupted: Option<Interrupt>,
     pub(super) output: GuestOutput,
     pub(super) egress: CallEgress,
+    pub(super) errand: Errand,
     pub(super) send_ids: SendIds,
     /// The guard of the TCP sockets. None if no TCP is granted.
     pub(super) current_call: Option<CurrentCall>,
@@ -141,6 +143,7 @@ impl CallState {
             output,
             current_call: egress.grants_tcp().then(|| CurrentCall::new(egress.clone())),
             egress,
+            errand: Errand::default(),
             send_ids: SendIds::default(),
             sockets: 0,
             secrets: setup.secrets.clone(),

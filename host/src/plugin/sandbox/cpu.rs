@@ -1,38 +1,54 @@
-use std::future::Future;
-use std::pin::Pin;
+use std::cell::Cell;
+use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use futures::FutureExt;
+use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 
 /// A call that has computed for longer leaves the quick threads.
 const LONG: Duration = Duration::from_millis(2);
+/// A thread's clock costs a system call, so a shorter slice is charged by the wall clock. A slice that loses its core is
+/// charged up to this much too dearly.
+const PRECISION: Duration = Duration::from_micros(250);
+
+thread_local! {
+    /// The last reading of this thread's clock, and its moment.
+    static READING: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) };
+}
 
 /// The computing time of a call, measured by the clock of the thread that polls it: a guest pays nothing while it waits
 /// for a reply, or for a core on a busy machine.
 #[derive(Debug)]
 pub(crate) struct CpuMeter {
     budget: Duration,
-    /// The time of all ended slices. Nanoseconds.
-    spent: AtomicU64,
-    /// The start of the running slice by its thread's clock, plus one; 0 while none runs. Nanoseconds.
-    slice_start: AtomicU64,
+    slices: Mutex<Slices>,
+}
+
+#[derive(Debug, Default)]
+struct Slices {
+    ended: Duration,
+    running: Option<Slice>,
+}
+
+/// A poll of a call.
+#[derive(Clone, Copy, Debug)]
+struct Slice {
+    began: Instant,
+    /// The thread's clock, at most [`PRECISION`] before the slice began.
+    thread_time: Duration,
 }
 
 impl CpuMeter {
     pub(crate) fn new(budget: Duration) -> Arc<Self> {
-        Arc::new(CpuMeter { budget, spent: AtomicU64::new(0), slice_start: AtomicU64::new(0) })
+        Arc::new(CpuMeter { budget, slices: Mutex::default() })
     }
 
-    /// The time so far. It includes the running slice only if the call itself asks.
+    /// The time so far. Only the call itself may ask while it is polled.
     pub(crate) fn spent(&self) -> Duration {
-        let spent = Duration::from_nanos(self.spent.load(Ordering::Relaxed));
-        match self.slice_start.load(Ordering::Relaxed) {
-            0 => spent,
-            start => spent + Duration::from_nanos((thread_time() + 1).saturating_sub(start)),
-        }
+        let slices = self.slices.lock();
+        slices.ended + slices.running.map_or(Duration::ZERO, Slice::spent)
     }
 
     pub(crate) fn is_spent(&self) -> bool {
@@ -45,52 +61,81 @@ impl CpuMeter {
     }
 
     /// Charges the polls of `future` to this meter.
-    pub(crate) fn measure<F: Future>(self: &Arc<Self>, future: F) -> Measured<F> {
-        Measured { meter: self.clone(), future: Box::pin(future) }
+    pub(crate) fn measure<F: Future + Unpin>(&self, mut future: F) -> impl Future<Output = F::Output> + Unpin {
+        poll_fn(move |cx| {
+            let slice = Slice::begin();
+            self.slices.lock().running = Some(slice);
+            let polled = future.poll_unpin(cx);
+            let mut slices = self.slices.lock();
+            *slices = Slices { ended: slices.ended + slice.spent(), running: None };
+            polled
+        })
     }
 }
 
-/// The computing time of this thread so far. Nanoseconds.
-fn thread_time() -> u64 {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    let (seconds, nanos) = (u64::try_from(time.tv_sec).unwrap_or(0), u64::try_from(time.tv_nsec).unwrap_or(0));
-    seconds.saturating_mul(1_000_000_000).saturating_add(nanos)
-}
-
-pub(crate) struct Measured<F> {
-    meter: Arc<CpuMeter>,
-    future: Pin<Box<F>>,
-}
-
-impl<F: Future> Future for Measured<F> {
-    type Output = F::Output;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        let start = thread_time();
-        self.meter.slice_start.store(start + 1, Ordering::Relaxed);
-        let polled = self.future.as_mut().poll(cx);
-        self.meter.slice_start.store(0, Ordering::Relaxed);
-        self.meter.spent.fetch_add(thread_time().saturating_sub(start), Ordering::Relaxed);
-        polled
+impl Slice {
+    fn begin() -> Slice {
+        let began = Instant::now();
+        let recent = READING.get().filter(|(at, _)| began - *at < PRECISION);
+        let reading = recent.unwrap_or_else(|| (began, thread_time()));
+        READING.set(Some(reading));
+        Slice { began, thread_time: reading.1 }
     }
+
+    /// Both clocks can only err upwards, so the lesser counts.
+    fn spent(self) -> Duration {
+        match self.began.elapsed() {
+            short if short < PRECISION => short,
+            long => long.min(thread_time().saturating_sub(self.thread_time)),
+        }
+    }
+}
+
+/// The computing time of this thread so far.
+fn thread_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+
     use super::*;
+
+    fn compute(time: Duration) {
+        let start = thread_time();
+        while thread_time() - start < time {}
+    }
 
     #[tokio::test]
     async fn waiting_costs_nothing_and_computing_does() {
         let meter = CpuMeter::new(Duration::from_millis(20));
 
-        meter.measure(tokio::time::sleep(Duration::from_millis(60))).await;
+        meter.measure(pin!(tokio::time::sleep(Duration::from_millis(60)))).await;
         assert!(!meter.is_spent());
 
-        let busy = async {
-            let start = thread_time();
-            while thread_time() - start < 25_000_000 {}
-        };
-        meter.measure(busy).await;
+        meter.measure(pin!(async { compute(Duration::from_millis(25)) })).await;
+        assert!(meter.is_spent());
+    }
+
+    #[tokio::test]
+    async fn a_call_without_a_core_pays_neither_for_that_time_nor_for_the_call_before_it() {
+        let (other, meter) = (CpuMeter::new(Duration::MAX), CpuMeter::new(Duration::from_millis(20)));
+
+        other.measure(pin!(async { compute(Duration::from_millis(25)) })).await;
+        meter.measure(pin!(async { std::thread::sleep(Duration::from_millis(60)) })).await;
+
+        assert!(!meter.is_spent());
+    }
+
+    #[tokio::test]
+    async fn short_slices_add_up() {
+        let meter = CpuMeter::new(10 * PRECISION);
+
+        for _ in 0..100 {
+            meter.measure(pin!(async { compute(PRECISION / 10) })).await;
+        }
+
         assert!(meter.is_spent());
     }
 }

@@ -9,7 +9,6 @@ use super::bindings::outboxd::plugin as wit;
 use super::bindings::wasi::logging::logging;
 use super::call_state::{CallState, SIGNATURES_MAX};
 use super::output::Level;
-use super::verdict::HostFailed;
 use crate::plugin::egress::{Asked, CallEgress, EgressError};
 use crate::plugin::secrets::{WrongKind, ed25519, hmac_sha256, webhook_hmac_sha256};
 
@@ -116,16 +115,8 @@ impl wit::http::Host for CallState {
         &mut self,
         request: wit::http::Request,
     ) -> wasmtime::Result<Result<wit::http::Response, wit::http::HttpError>> {
-        let egress = self.egress.clone();
-        // A TLS handshake needs more stack than a guest's fiber leaves to the host, so it runs in a task of its own.
-        // The task ends with the call.
-        let mut task = tokio::task::JoinSet::new();
-        task.spawn(async move { send(egress, request).await });
-        match task.join_next().await {
-            Some(Ok(answer)) => Ok(answer.map_err(|error| to_wit(&error))),
-            Some(Err(error)) => Err(HostFailed(format!("the sender: {error}")).into()),
-            None => Err(HostFailed("the sender was never started".into()).into()),
-        }
+        let answer = self.errand.run(send(self.egress.clone(), request)).await;
+        Ok(answer.map_err(|error| to_wit(&error)))
     }
 }
 
@@ -141,7 +132,7 @@ async fn send(egress: CallEgress, request: wit::http::Request) -> Result<wit::ht
     if request.headers.len() > 1000 {
         return Err(refused(EgressError::HeadersTooLarge));
     }
-    // The client adds `host` and `content-length`.
+    // The host adds `host` and `content-length`.
     let mut headers = http::HeaderMap::with_capacity(request.headers.len() + 2);
     for (name, value) in &request.headers {
         let shown = || safe_text(name, 80);

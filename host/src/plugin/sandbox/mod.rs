@@ -3,8 +3,8 @@
 //! [`guest_code`] links a compiled component. [`call`] takes an [`instance`] of it, hands the message over and waits,
 //! on [`threads`] that the relay does not use. [`call_state`] is the host's side of the call: [`imports`] and
 //! [`sockets`] answer the guest from it, [`limiter`], [`cpu`] and a deadline bound it, and [`output`] logs what the
-//! guest prints. [`sequels`] keeps its follow-ups and its checkpoint. [`verdict`] judges the end.
-//! The host names the reason of a fault: the guest cannot.
+//! guest prints. [`sequels`] keeps its follow-ups and its checkpoint. A request is an [`errand`] of the
+//! call. [`verdict`] judges the end. The host names the reason of a fault: the guest cannot.
 
 mod bindings;
 mod brokers;
@@ -14,6 +14,7 @@ mod clock;
 mod cpu;
 mod current_call;
 mod engine;
+mod errand;
 mod exception;
 mod guest_code;
 mod hoard;

@@ -35,12 +35,12 @@ impl GuestThreads {
     /// Starts `threads` of each kind.
     pub(crate) fn start(threads: usize) -> std::io::Result<GuestThreads> {
         // A guest may hold its thread for a whole tick. By default tokio looks at timers, network and new calls only
-        // after 61 polls, which would take long.
+        // after 61 polls, which would take long. A look at the network after every second poll costs a webhook a tenth more.
         let quick = Builder::new_multi_thread()
             .worker_threads(threads)
             .thread_name("guests")
             .enable_all()
-            .event_interval(2)
+            .event_interval(16)
             .global_queue_interval(1)
             .build()?;
         // This runtime has no timers and no network of its own: calls go on using those of the quick threads.
@@ -206,7 +206,7 @@ mod tests {
         let call = threads.run(meter(), |cpu| async move {
             let _reports = ReportsDrop(reports);
             let meter = cpu.clone();
-            cpu.measure(async move { while !meter.is_long() {} }).await;
+            cpu.measure(std::pin::pin!(async move { while !meter.is_long() {} })).await;
             tokio::task::yield_now().await;
             tell_patient.notify_one();
             std::future::pending::<()>().await

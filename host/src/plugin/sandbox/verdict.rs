@@ -23,18 +23,6 @@ pub(crate) enum Ended {
     Panicked(String),
 }
 
-/// The host itself failed while a guest waited for it. The guest is not to blame.
-#[derive(Debug)]
-pub(super) struct HostFailed(pub(super) String);
-
-impl std::fmt::Display for HostFailed {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for HostFailed {}
-
 /// The host's observations during the call.
 #[derive(Default)]
 pub(crate) struct Observations {
@@ -131,9 +119,6 @@ fn failed(error: &wasmtime::Error, seen: &Observations, limits: &Limits) -> Verd
     }
     if let Some(error) = error.downcast_ref::<PoolConcurrencyLimitError>() {
         return host_fault(Reason::Overload, format!("no room for another call: {error}"));
-    }
-    if let Some(failed) = error.downcast_ref::<HostFailed>() {
-        return host_fault(Reason::Panic, format!("outboxd itself failed during the call, please report it: {failed}"));
     }
     if let Some(bug) = error.downcast_ref::<WasmtimeBug>() {
         return host_fault(Reason::Panic, format!("the sandbox has a bug, please report it: {bug}"));

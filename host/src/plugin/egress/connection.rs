@@ -1,0 +1,128 @@
+//! A connection of HTTP/1.1 that has no task of its own: the task that sends a request also reads its answer.
+
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker};
+
+use http::header::{HOST, HeaderValue};
+use http::{Request, Response, StatusCode, Uri};
+use hyper::body::Incoming;
+use hyper::client::conn::{TrySendError, http1};
+use hyper_util::rt::TokioIo;
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::body::RequestBody;
+use super::destination::Destination;
+use super::error::EgressError;
+use super::receipt::RawStatus;
+use super::stream::Stream;
+
+const RESPONSE_HEADERS_MAX: usize = 128;
+const RESPONSE_HEAD_BYTES_MAX: usize = 64 << 10;
+
+pub(super) struct Connection {
+    sender: http1::SendRequest<RequestBody>,
+    /// Reads and writes when it is polled. None once the connection has closed.
+    io: Option<Box<http1::Connection<TokioIo<Stream>, RequestBody>>>,
+    raw_status: RawStatus,
+    /// A connection without a permit is closed after its first request.
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Connection {
+    pub(super) async fn over(stream: Stream, permit: Option<OwnedSemaphorePermit>) -> Result<Connection, EgressError> {
+        let raw_status = stream.raw_status();
+        let handshake = http1::Builder::new()
+            .max_headers(RESPONSE_HEADERS_MAX)
+            .max_buf_size(RESPONSE_HEAD_BYTES_MAX)
+            // An odd line in the head does not tell whether the message has arrived.
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .allow_spaces_after_header_name_in_responses(true)
+            .ignore_invalid_headers_in_responses(true)
+            .handshake(TokioIo::new(stream));
+        let (sender, io) = handshake.await.map_err(|error| EgressError::Protocol(error.to_string()))?;
+        Ok(Connection { sender, io: Some(Box::new(io)), raw_status, permit })
+    }
+
+    /// Sends a request and waits for the head of its answer. The error gives a request back if none of it was written.
+    pub(super) async fn send(
+        &mut self,
+        request: Request<RequestBody>,
+    ) -> Result<Response<Incoming>, TrySendError<Request<RequestBody>>> {
+        let mut answer = pin!(self.sender.try_send_request(request));
+        poll_fn(|cx| {
+            self.drive(cx);
+            answer.as_mut().poll(cx)
+        })
+        .await
+    }
+
+    /// Carries the rest of a request and of its answer, until both are complete or the connection closes.
+    pub(super) async fn finish(&mut self) {
+        poll_fn(|cx| {
+            self.drive(cx);
+            if self.is_closed() || self.sender.is_ready() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+
+    /// Tells whether a request can be sent. The connection wakes no task afterwards.
+    pub(super) fn is_idle(&mut self) -> bool {
+        self.drive(&mut Context::from_waker(Waker::noop()));
+        !self.is_closed() && self.sender.is_ready()
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.io.is_none()
+    }
+
+    pub(super) fn may_be_kept(&self) -> bool {
+        self.permit.is_some()
+    }
+
+    /// The status of the last answer, even if the rest of its head is no HTTP.
+    pub(super) fn status(&self) -> Option<StatusCode> {
+        self.raw_status.status()
+    }
+
+    /// An error reaches the request or the body that it concerns by itself.
+    fn drive(&mut self, cx: &mut Context<'_>) {
+        self.io.take_if(|io| Pin::new(io).poll(cx).is_ready());
+    }
+}
+
+/// Moves the authority of a request's URL into the header `host`. The request line keeps path and query.
+pub(super) fn to_origin_form<B>(request: &mut Request<B>, destination: &Destination) {
+    let uri = std::mem::take(request.uri_mut());
+    let is_default_port = destination.port == destination.scheme.default_port();
+    let host = if is_default_port { uri.host() } else { uri.authority().map(|authority| authority.as_str()) };
+    if let Some(host) = host.and_then(|host| HeaderValue::from_str(host).ok()) {
+        request.headers_mut().entry(HOST).or_insert(host);
+    }
+    if let Some(path) = uri.into_parts().path_and_query.filter(|path| path != "/") {
+        *request.uri_mut() = Uri::from(path);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_request_line_has_path_and_query_and_the_header_has_the_host() {
+        for (url, line, host) in [
+            ("http://a.example", "/", "a.example"),
+            ("http://a.example:80/x?y", "/x?y", "a.example"),
+            ("https://a.example:443?y", "/?y", "a.example"),
+            ("https://a.example:80//x", "//x", "a.example:80"),
+            ("http://[::1]:9000/", "/", "[::1]:9000"),
+        ] {
+            let mut request = Request::get(url).body(()).unwrap();
+            let destination = Destination::of(request.uri()).unwrap();
+
+            to_origin_form(&mut request, &destination);
+
+            assert_eq!((request.uri().to_string().as_str(), &request.headers()[HOST]), (line, &host.parse().unwrap()));
+        }
+    }
+}

@@ -1,0 +1,96 @@
+use std::io::{Read, Write};
+use std::net::Shutdown;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use outboxd::plugin::OnePlugin;
+use outboxd_core::Outcome;
+
+use crate::guest::gets_its_payload;
+use crate::harness::{call, error, load, word};
+use crate::server::{Server, answer, read_request};
+
+const PATIENCE: Duration = Duration::from_secs(15);
+
+async fn granted(server: &Server, limits: &str) -> OnePlugin {
+    let manifest = format!("[limits]\n{limits}\n[grants]\nhosts = [\"{}\"]", server.url());
+    load(&gets_its_payload(), &manifest).await.unwrap()
+}
+
+async fn assert_is_answered(plugin: &OnePlugin, server: &Server) {
+    assert_eq!(call(plugin, &server.url()).await.outcome, Outcome::Cancel { error: "ok".into() });
+}
+
+#[tokio::test]
+async fn a_connection_is_used_again_whether_a_body_comes_with_its_head_or_later() {
+    let at_once = Server::start(|stream, _| drop(stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok")));
+    let in_chunks = Server::start(|stream, _| {
+        for piece in ["HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n", "1\r\no\r\n", "1\r\nk\r\n", "0\r\n\r\n"]
+        {
+            stream.write_all(piece.as_bytes()).unwrap();
+        }
+    });
+
+    for server in [&at_once, &in_chunks] {
+        let plugin = granted(server, "").await;
+        for _ in 0..10 {
+            assert_is_answered(&plugin, server).await;
+        }
+    }
+
+    assert_eq!(at_once.connections(), 1);
+    // A connection may return to the pool a moment too late for the next call.
+    assert!(in_chunks.connections() < 5, "{}", in_chunks.connections());
+}
+
+#[tokio::test]
+async fn a_connection_that_its_target_has_closed_costs_no_attempt() {
+    let (closed, is_closed) = mpsc::channel();
+    let closes = Server::start(move |stream, _| {
+        answer(stream, "200 OK", "ok");
+        stream.shutdown(Shutdown::Both).unwrap();
+        closed.send(()).unwrap();
+    });
+    let stays = Server::start(|stream, _| answer(stream, "200 OK", "ok"));
+    let manifest = format!("[grants]\nhosts = [\"{}\", \"{}\"]", closes.url(), stays.url());
+    let plugin = load(&gets_its_payload(), &manifest).await.unwrap();
+
+    for _ in 0..3 {
+        assert_is_answered(&plugin, &closes).await;
+        is_closed.recv_timeout(PATIENCE).unwrap();
+        // The host has looked at the network once this answer is there.
+        assert_is_answered(&plugin, &stays).await;
+    }
+
+    assert_eq!((closes.connections(), closes.requests().len()), (3, 3));
+}
+
+#[tokio::test]
+async fn a_connection_that_its_target_has_closed_is_given_up_without_another_request() {
+    let (read, was_read) = mpsc::channel();
+    let server = Server::silent(move |stream, _| {
+        read_request(stream).unwrap();
+        answer(stream, "200 OK", "ok");
+        stream.shutdown(Shutdown::Write).unwrap();
+        read.send(stream.read(&mut [0]).ok()).unwrap();
+    });
+    let plugin = granted(&server, "").await;
+
+    assert_is_answered(&plugin, &server).await;
+
+    assert_eq!(was_read.recv_timeout(PATIENCE), Ok(Some(0)));
+}
+
+/// docs/sandbox.md: "waiting for an answer or a core is free"
+#[tokio::test]
+async fn a_target_that_keeps_the_host_busy_spends_nothing_of_the_plugins_cpu() {
+    let server = Server::start(|stream, _| {
+        let interim = "HTTP/1.1 100 Continue\r\n\r\n".repeat(1000);
+        while stream.write_all(interim.as_bytes()).is_ok() {}
+    });
+    let plugin = granted(&server, "cpu = \"100ms\"\ndeadline = \"3s\"").await;
+
+    let outcome = call(&plugin, &server.url()).await.outcome;
+
+    assert!(word(&outcome) == "deadline" || error(&outcome).starts_with('4'), "{outcome:?}");
+}

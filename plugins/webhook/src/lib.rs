@@ -4,6 +4,7 @@
 //! and is compiled for WebAssembly alone.
 
 pub mod answer;
+pub mod arena;
 #[cfg(target_family = "wasm")]
 pub mod plugin;
 pub mod settings;

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use axum::Router;
-use axum::extract::{Path as UrlPath, State};
+use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::post;
 use fastrand::Rng;
@@ -21,6 +21,8 @@ use uuid::Uuid;
 use crate::faults::milliseconds;
 use crate::stage::lease;
 
+/// The header `x-sender` has this text, and then the number of the process.
+pub const SENDER: &str = "incarnation-";
 /// The percentage of requests that are refused and have to come again.
 const REFUSED_PERCENT: u64 = 2;
 /// One request in this many takes longer than a lease.
@@ -89,7 +91,7 @@ impl Sink {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port of 127.0.0.1");
         listener.set_nonblocking(true).expect("non-blocking");
         let address = listener.local_addr().expect("an address");
-        let app = Router::new().route("/{incarnation}", post(receive)).with_state(shared.clone());
+        let app = Router::new().route("/", post(receive)).with_state(shared.clone());
         runtime.spawn(async move {
             let listener = tokio::net::TcpListener::from_std(listener).expect("a listener");
             axum::serve(listener, app).await
@@ -97,9 +99,8 @@ impl Sink {
         Sink { address, shared, runtime: Some(runtime) }
     }
 
-    /// The URL that the process with that number delivers to.
-    pub fn url(&self, incarnation: u32) -> String {
-        format!("http://{}/{incarnation}", self.address)
+    pub fn url(&self) -> String {
+        format!("http://{}/", self.address)
     }
 
     pub fn hook(&self, hook: Hook) {
@@ -148,14 +149,12 @@ impl Drop for Sink {
     }
 }
 
-async fn receive(
-    State(shared): State<Arc<Shared>>,
-    UrlPath(incarnation): UrlPath<u32>,
-    headers: HeaderMap,
-) -> StatusCode {
+async fn receive(State(shared): State<Arc<Shared>>, headers: HeaderMap) -> StatusCode {
     let at = SystemTime::now();
-    let id = headers.get("webhook-id").and_then(|value| value.to_str().ok()).and_then(|text| text.parse().ok());
-    let Some(id): Option<Uuid> = id else { return StatusCode::BAD_REQUEST };
+    let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
+    let id = header("webhook-id").and_then(|text| text.parse::<Uuid>().ok());
+    let incarnation = header("x-sender").and_then(|text| text.strip_prefix(SENDER)?.parse().ok());
+    let Some((id, incarnation)) = id.zip(incarnation) else { return StatusCode::BAD_REQUEST };
     let reaction = lock(&shared.hook).as_ref().map_or(Reaction::Take, |hook| hook(id, incarnation));
     if reaction == Reaction::Hang {
         std::future::pending::<()>().await;

@@ -12,7 +12,7 @@ use outboxd_test_support::{guests, wait_for};
 use tempfile::TempDir;
 
 use crate::faults::{FaultLog, Kind};
-use crate::sink::Sink;
+use crate::sink::{SENDER, Sink};
 use crate::standstill;
 
 /// The topic of most messages.
@@ -151,7 +151,7 @@ impl Stage {
             "database = {database:?}\nplugins = \"plugins\"\nadmin = \"off\"\n\
              [relay]\nlease = \"{}ms\"\npoll_interval = \"{}ms\"\ngrace = \"{}s\"\nconcurrency = {CONCURRENCY}\n{lapses}\n\
              [retry]\nmax_attempts = 1000\nbase = \"50ms\"\nmax = \"500ms\"\n\
-             [sandbox]\nprivate_networks = [\"127.0.0.0/8\"]\n",
+             [sandbox]\nprivate_networks = [\"127.0.0.0/8\"]\n[secrets]\nSENDER = {{ env = \"SENDER\" }}\n",
             lease().as_millis(),
             POLL.as_millis(),
             GRACE.as_secs(),
@@ -223,20 +223,23 @@ impl Relay<'_> {
         self.write_manifests();
         let log = File::options().create(true).append(true).open(self.folder.join("log")).expect("a log file");
         let mut command = self.stage.command(&self.program, &self.folder);
-        command.envs(self.environment.iter().cloned());
+        // The manifest cannot name the process: a relay may begin with the last good version, which is its predecessor's.
+        command.env("SENDER", format!("{SENDER}{}", self.incarnation)).envs(self.environment.iter().cloned());
         command.env_remove("OUTBOXD_DATABASE").arg("run").stdout(Stdio::null()).stderr(log);
         let child = self.stage.starter.start(command).expect("outboxd starts");
         pids.push(child.id());
         self.child = Some(child);
     }
 
-    /// Writes the plugins' manifests; each file is replaced as a whole.
-    fn write_manifests(&self) {
+    /// Writes a new version of the plugins' manifests; each file is replaced as a whole.
+    fn write_manifests(&mut self) {
+        self.plugin_version += 1;
         let manifest = |topic, order| {
             format!(
                 "topics = [{topic:?}]\n{order}\n[grants]\nhosts = [\"http://127.0.0.1:*\"]\nprivate_networks = [\"127.0.0.0/8\"]\n\
-             [limits]\nconcurrency = {CONCURRENCY}\n[settings]\nurl = {:?}\n\"header.x-version\" = \"{}\"\n",
-                self.stage.sink.url(self.incarnation),
+                 secrets.SENDER = [\"http://127.0.0.1:*\"]\n[limits]\nconcurrency = {CONCURRENCY}\n[settings]\nurl = {:?}\n\
+                 \"header.x-sender\" = \"{{{{secret:SENDER}}}}\"\n\"header.x-version\" = \"{}\"\n",
+                self.stage.sink.url(),
                 self.plugin_version,
             )
         };
@@ -253,7 +256,6 @@ impl Relay<'_> {
     pub fn swap_plugins(&mut self) {
         let from = SystemTime::now();
         let before = self.log().matches(" serves ").count();
-        self.plugin_version += 1;
         self.write_manifests();
         let served = || self.log().matches(" serves ").count();
         assert!(wait_for(LIVE_WITHIN, || served() > before), "relay {} does not swap its plugins", self.number);

@@ -3,11 +3,11 @@ use std::net::Shutdown;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use outboxd::plugin::OnePlugin;
+use outboxd::plugin::{OnePlugin, SandboxOptions};
 use outboxd_core::Outcome;
 
 use crate::guest::gets_its_payload;
-use crate::harness::{call, error, load, word};
+use crate::harness::{call, error, load, load_with, options, word};
 use crate::server::{Server, answer, read_request};
 
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -79,6 +79,44 @@ async fn a_connection_that_its_target_has_closed_is_given_up_without_another_req
     assert_is_answered(&plugin, &server).await;
 
     assert_eq!(was_read.recv_timeout(PATIENCE), Ok(Some(0)));
+}
+
+#[tokio::test]
+async fn a_target_that_answers_before_it_has_read_the_body_gets_all_of_it() {
+    // More than the buffers of the sockets hold.
+    const BYTES: u64 = 16 << 20;
+    let (hand_over, handed) = mpsc::channel();
+    let server = Server::silent(move |stream, _| {
+        let mut head = vec![];
+        while !head.ends_with(b"\r\n\r\n") {
+            assert_eq!(stream.take(1).read_to_end(&mut head).unwrap(), 1);
+        }
+        stream.write_all(b"HTTP/1.1 202 Accepted\r\ncontent-length: 0\r\n\r\n").unwrap();
+        hand_over.send(stream.try_clone().unwrap()).unwrap();
+    });
+    let (url, length) = (server.url(), server.url().len());
+    let posts_its_memory = format!(
+        r#"(import "outboxd:plugin/http@1.0.0" "send" (func $send (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i64 i32)))
+        (data (i32.const 1024) "POST{url}")
+        (func $main (result i32)
+          (drop (memory.grow (i32.const 256)))
+          (call $send (i32.const 1024) (i32.const 4) (i32.const 1028) (i32.const {length}) (i32.const 0) (i32.const 0)
+            (i32.const 0) (i32.const {BYTES}) (i32.const 0) (i64.const 0) (i32.const 256))
+          (call $ok))"#
+    );
+    let manifest = format!("[limits]\nupload = \"16MiB\"\ncpu = \"10s\"\n[grants]\nhosts = [\"{url}\"]");
+    let options = SandboxOptions { payload_bytes_max: BYTES, ..options() };
+    let plugin = load_with(options, &posts_its_memory, &manifest).await.unwrap();
+
+    // The second request must not queue up behind the rest of the first.
+    for _ in 0..2 {
+        assert_eq!(call(&plugin, "{}").await.http_status, Some(202));
+    }
+
+    for _ in 0..2 {
+        let mut body = handed.recv_timeout(PATIENCE).unwrap().take(BYTES);
+        assert_eq!(std::io::copy(&mut body, &mut std::io::sink()).unwrap(), BYTES);
+    }
 }
 
 /// docs/sandbox.md: "waiting for an answer or a core is free"

@@ -2,20 +2,21 @@
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use http::header::{HOST, HeaderValue};
 use http::{Request, Response, StatusCode, Uri};
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1};
+use hyper::rt::Write as _;
 use hyper_util::rt::TokioIo;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::body::RequestBody;
 use super::destination::Destination;
 use super::error::EgressError;
-use super::receipt::RawStatus;
-use super::stream::Stream;
+use super::stream::{Stream, Traffic};
 
 const RESPONSE_HEADERS_MAX: usize = 128;
 const RESPONSE_HEAD_BYTES_MAX: usize = 64 << 10;
@@ -24,14 +25,14 @@ pub(super) struct Connection {
     sender: http1::SendRequest<RequestBody>,
     /// Reads and writes when it is polled. None once the connection has closed.
     io: Option<Box<http1::Connection<TokioIo<Stream>, RequestBody>>>,
-    raw_status: RawStatus,
+    traffic: Arc<Traffic>,
     /// A connection without a permit is closed after its first request.
     permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Connection {
     pub(super) async fn over(stream: Stream, permit: Option<OwnedSemaphorePermit>) -> Result<Connection, EgressError> {
-        let raw_status = stream.raw_status();
+        let traffic = stream.traffic();
         let handshake = http1::Builder::new()
             .max_headers(RESPONSE_HEADERS_MAX)
             .max_buf_size(RESPONSE_HEAD_BYTES_MAX)
@@ -41,7 +42,7 @@ impl Connection {
             .ignore_invalid_headers_in_responses(true)
             .handshake(TokioIo::new(stream));
         let (sender, io) = handshake.await.map_err(|error| EgressError::Protocol(error.to_string()))?;
-        Ok(Connection { sender, io: Some(Box::new(io)), raw_status, permit })
+        Ok(Connection { sender, io: Some(Box::new(io)), traffic, permit })
     }
 
     /// Sends a request and waits for the head of its answer. The error gives a request back if none of it was written.
@@ -49,6 +50,8 @@ impl Connection {
         &mut self,
         request: Request<RequestBody>,
     ) -> Result<Response<Incoming>, TrySendError<Request<RequestBody>>> {
+        // A request that is never written must not pass for the one before it.
+        self.traffic.raw_status.forget();
         let mut answer = pin!(self.sender.try_send_request(request));
         poll_fn(|cx| {
             self.drive(cx);
@@ -61,7 +64,7 @@ impl Connection {
     pub(super) async fn finish(&mut self) {
         poll_fn(|cx| {
             self.drive(cx);
-            if self.is_closed() || self.sender.is_ready() { Poll::Ready(()) } else { Poll::Pending }
+            if self.is_closed() || self.is_done() { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
     }
@@ -69,7 +72,7 @@ impl Connection {
     /// Tells whether a request can be sent. The connection wakes no task afterwards.
     pub(super) fn is_idle(&mut self) -> bool {
         self.drive(&mut Context::from_waker(Waker::noop()));
-        !self.is_closed() && self.sender.is_ready()
+        !self.is_closed() && self.is_done()
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -82,12 +85,26 @@ impl Connection {
 
     /// The status of the last answer, even if the rest of its head is no HTTP.
     pub(super) fn status(&self) -> Option<StatusCode> {
-        self.raw_status.status()
+        self.traffic.raw_status.status()
+    }
+
+    /// hyper is ready as soon as an answer is complete, even if the target has answered before it read the request's body.
+    fn is_done(&self) -> bool {
+        self.sender.is_ready() && !self.traffic.is_writing()
     }
 
     /// An error reaches the request or the body that it concerns by itself.
     fn drive(&mut self, cx: &mut Context<'_>) {
         self.io.take_if(|io| Pin::new(io).poll(cx).is_ready());
+    }
+}
+
+impl Drop for Connection {
+    /// TLS announces its end if that needs no wait: targets would log an error otherwise.
+    fn drop(&mut self) {
+        if let Some(io) = self.io.take() {
+            let _ = Pin::new(&mut io.into_parts().io).poll_shutdown(&mut Context::from_waker(Waker::noop()));
+        }
     }
 }
 

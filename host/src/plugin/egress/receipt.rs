@@ -3,7 +3,6 @@
 //! A target that answered 200 has the message. If its answer then breaks off, is too large or has an odd header, a
 //! failure would send it the same message at every attempt.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use http::{Method, StatusCode};
@@ -16,8 +15,8 @@ pub(super) fn is_receipt(method: &Method, status: StatusCode) -> bool {
 
 /// The status of the last answer on a connection, read from its first bytes: it is known even if the rest of the head
 /// is no HTTP.
-#[derive(Clone, Debug, Default)]
-pub(super) struct RawStatus(Arc<AtomicU16>);
+#[derive(Debug, Default)]
+pub(super) struct RawStatus(AtomicU16);
 
 impl RawStatus {
     /// Another request begins.

@@ -2,6 +2,8 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -10,12 +12,19 @@ use tokio_rustls::client::TlsStream;
 
 use super::receipt::RawStatus;
 
-/// Carries the bytes, and notes the status that each answer begins with.
+/// Carries the bytes, and notes what hyper does not tell about them.
 pub(super) struct Stream {
     carrier: Carrier,
-    raw_status: RawStatus,
+    traffic: Arc<Traffic>,
     /// A request was sent, and nothing came since: the next bytes begin its answer.
     has_asked: bool,
+}
+
+/// The notes of a [`Stream`].
+#[derive(Default)]
+pub(super) struct Traffic {
+    pub(super) raw_status: RawStatus,
+    is_writing: AtomicBool,
 }
 
 /// The bytes' way, encrypted or not.
@@ -26,11 +35,18 @@ pub(super) enum Carrier {
 
 impl Stream {
     pub(super) fn new(carrier: Carrier) -> Stream {
-        Stream { carrier, raw_status: RawStatus::default(), has_asked: false }
+        Stream { carrier, traffic: Arc::default(), has_asked: false }
     }
 
-    pub(super) fn raw_status(&self) -> RawStatus {
-        self.raw_status.clone()
+    pub(super) fn traffic(&self) -> Arc<Traffic> {
+        self.traffic.clone()
+    }
+}
+
+impl Traffic {
+    /// Tells whether a part of a request still waits in a buffer of hyper or of TLS.
+    pub(super) fn is_writing(&self) -> bool {
+        self.is_writing.load(Relaxed)
     }
 }
 
@@ -44,7 +60,7 @@ impl AsyncRead for Stream {
         let came = &buffer.filled()[before..];
         if this.has_asked && !came.is_empty() {
             this.has_asked = false;
-            this.raw_status.begin(came);
+            this.traffic.raw_status.begin(came);
         }
         polled
     }
@@ -56,8 +72,9 @@ impl AsyncWrite for Stream {
         if !this.has_asked {
             this.has_asked = true;
             // The answer before belongs to another request.
-            this.raw_status.forget();
+            this.traffic.raw_status.forget();
         }
+        this.traffic.is_writing.store(true, Relaxed);
         match &mut this.carrier {
             Carrier::Plain(tcp) => Pin::new(tcp).poll_write(cx, bytes),
             Carrier::Tls(tls) => Pin::new(tls).poll_write(cx, bytes),
@@ -65,10 +82,13 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.get_mut().carrier {
+        let this = self.get_mut();
+        let polled = match &mut this.carrier {
             Carrier::Plain(tcp) => Pin::new(tcp).poll_flush(cx),
             Carrier::Tls(tls) => Pin::new(tls).poll_flush(cx),
-        }
+        };
+        this.traffic.is_writing.store(polled.is_pending(), Relaxed);
+        polled
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

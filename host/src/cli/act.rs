@@ -24,13 +24,13 @@ pub struct Choice {
     /// Ids of the messages; the first or last 8 digits are enough if they fit one message
     #[arg(value_name = "ID", conflicts_with_all = ["filters", "all"])]
     ids: Vec<IdPart>,
-    /// Take the messages of every topic, except those that a person discarded
+    /// Choose the messages of every topic, without a filter
     #[arg(long, conflicts_with = "filters")]
     all: bool,
     /// Count the messages, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask, however many messages match. Only a terminal is ever asked
+    /// Do not ask for confirmation. The command asks only in a terminal, and only if more than 20 messages match
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]

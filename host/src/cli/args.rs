@@ -9,8 +9,8 @@ use super::migrate::MigrateArgs;
 use super::options::{Global, name_and_value};
 use super::plugin::PluginCommand;
 
-/// Delivers messages that your application writes to an outbox table in its database. Plugins, which are sandboxed
-/// WebAssembly components, send them.
+/// Delivers the messages that your application writes to an outbox table in its database. A relay ("outboxd run") hands
+/// each message to a plugin, a sandboxed WebAssembly component, which sends it to its target, for example a webhook.
 #[derive(Debug, Parser)]
 #[command(name = "outboxd", version, propagate_version = true, max_term_width = 100)]
 #[command(
@@ -47,7 +47,7 @@ pub enum Command {
     Migrate(MigrateArgs),
     /// Publish messages by hand, for tests and repairs. Applications publish in their own transactions
     Publish(PublishArgs),
-    /// Find messages, show or record one, retry or discard some
+    /// Find, show, retry or discard messages, or save one as a test of a plugin
     #[command(subcommand, aliases = ["message", "msg"])]
     Messages(super::messages::MessagesCommand),
     /// Find messages: short for "messages list"
@@ -59,15 +59,18 @@ pub enum Command {
     /// List the changes that people made: who, when, what
     #[command(alias = "audit")]
     Changes(super::changes::ChangesArgs),
-    /// List keys whose messages wait for each other (in topics that are ordered or limited by key), or let one go on
+    /// List, unblock or resume the keys of topics that are ordered or limited by key
     Keys(KeysArgs),
     /// Count each topic's messages by state
     #[command(visible_alias = "status", alias = "topics")]
     Stats(StatsArgs),
     /// Retry dead letters: messages that were given up
+    ///
+    /// A discarded message is retried only by its id or with --reason discarded. For pending messages use "outboxd messages
+    /// retry-now"
     #[command(visible_alias = "retry")]
     Redrive(super::act::RedriveArgs),
-    /// Delete old messages that were delivered or are dead
+    /// Delete old delivered messages, or old dead letters that block no key
     Purge(PurgeArgs),
     /// Stop delivering a topic, on every relay of this outbox; its messages wait
     Pause(TopicArgs),
@@ -95,7 +98,10 @@ pub enum Command {
     Man,
     /// Check the database, this machine and the configuration, and say how to mend what is wrong
     Doctor(DoctorArgs),
-    /// Watch a shop lose no message while the relay is killed and the receiver fails
+    /// Run a sample shop, kill its relay and its receiver, and check that no message is lost
+    ///
+    /// The demo uses a temporary SQLite file, never the outbox of outboxd.toml or DATABASE_URL. If --database names
+    /// PostgreSQL or MySQL, it creates tables of its own there and removes them afterwards
     Demo(super::demo::DemoArgs),
 }
 
@@ -161,7 +167,8 @@ pub struct KeysArgs {
     /// Show only keys of this topic
     #[arg(long)]
     pub topic: Option<String>,
-    /// Show only keys in this state: ready, processing, waiting, paused or blocked
+    /// Show only keys in this state: ready, processing, waiting (for a retry or a delay), paused (by the target, the
+    /// plugin, repeated failures or a rate) or blocked (by a dead letter)
     #[arg(long)]
     pub state: Option<String>,
     /// Show at most this many keys
@@ -182,7 +189,7 @@ pub enum KeysCommand {
         #[arg(required = true, value_name = "KEY")]
         keys: Vec<String>,
     },
-    /// Deliver a key's messages now: ends a pause, or the wait for the next retry
+    /// End a key's pause, or its wait for the next retry. For a paused topic use "outboxd resume"
     Resume {
         /// Full name of the topic, as "outboxd stats" shows it
         topic: String,

@@ -7,21 +7,22 @@ use outboxd_store::OutboxAdmin;
 use crate::operator::find;
 use crate::operator::terms::{IdPart, Terms};
 
-const HEADING: &str = "Filters (repeat one for several values)";
+const HEADING: &str = "Filters (a message must match all)";
 
 #[derive(Clone, Debug, Args)]
 #[group(id = "filters")]
 pub struct Filters {
-    /// Only messages in this state: pending, processing, held, delivered or dead
+    /// Only messages in this state: pending, processing, held (waits for its key's turn), delivered or dead (given up).
+    /// Repeat for any of several
     #[arg(long, help_heading = HEADING)]
     pub state: Vec<String>,
-    /// Only messages of this topic
+    /// Only messages of this topic. Repeat for any of several
     #[arg(long, help_heading = HEADING)]
     pub topic: Vec<String>,
-    /// Only messages with this key
+    /// Only messages with this key. Repeat for any of several
     #[arg(long, help_heading = HEADING)]
     key: Vec<String>,
-    /// Only messages with this header
+    /// Only messages with this header. Repeat to require several
     #[arg(long, value_name = "NAME=VALUE", help_heading = HEADING)]
     header: Vec<String>,
     /// Only messages with this text in their payload, key, headers or error
@@ -30,17 +31,19 @@ pub struct Filters {
     /// Only messages whose id starts or ends with these 8 digits or more
     #[arg(long, help_heading = HEADING)]
     id: Option<String>,
-    /// Only messages that failed for this reason, for example retry or cancelled
+    /// Only messages with this kind of failure, for example retry (the plugin asked for one), cancelled (the plugin gave
+    /// up), trap (it crashed) or deadline. Repeat for any of several
     #[arg(long, help_heading = HEADING)]
     reason: Vec<String>,
-    /// Only messages with this cause, as "outboxd failures" shows it
+    /// Only messages with this cause of "outboxd failures", for example "503 from hooks.example.com". Repeat for any of
+    /// several
     #[arg(long, help_heading = HEADING)]
     cause: Vec<String>,
-    /// Only messages that ended since then, or wait and were published since then: 2h, or in UTC 02:14 or
-    /// 2026-11-30T02:14
+    /// Only messages since this time: 2h (ago), or in UTC 02:14 or 2026-11-30T02:14. A delivered or dead message counts
+    /// by its end, any other by its publication
     #[arg(long, value_name = "TIME", help_heading = HEADING)]
     since: Option<String>,
-    /// The same, before this time
+    /// Only messages before this time, written and counted as for --since
     #[arg(long, value_name = "TIME", help_heading = HEADING)]
     until: Option<String>,
 }

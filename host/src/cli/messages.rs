@@ -24,7 +24,7 @@ pub enum MessagesCommand {
     /// Find messages, newest first
     #[command(visible_alias = "ls", aliases = ["search", "find"])]
     List(ListArgs),
-    /// Show one message with its payload and every attempt
+    /// Show one message with its payload and its last 20 attempts
     #[command(aliases = ["get", "view", "describe"])]
     Show {
         /// Id of the message, or its first or last 8 digits
@@ -33,11 +33,13 @@ pub enum MessagesCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Write a golden message from a real one, so that its fault becomes a test of the plugin
+    /// Save a message and its target's answer as a golden message: a test case for "outboxd plugin test"
     Record(RecordArgs),
     /// Give messages up: they become dead, with the reason "discarded"
+    ///
+    /// Filters and --all choose pending and held messages. An id can also name a processing or a dead one
     Discard(Choice),
-    /// Retry pending messages now instead of at their next due time
+    /// Make pending messages due now. For dead letters use "outboxd redrive"
     #[command(visible_alias = "retry")]
     RetryNow(Choice),
 }
@@ -47,7 +49,7 @@ pub struct ListArgs {
     /// Show at most this many messages
     #[arg(long, short = 'n', value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
-    /// Show the messages that follow this one: name the last id of the previous page
+    /// Show the next page: messages older than this one. The previous page ends with the full id to give
     #[arg(long, value_name = "ID")]
     after: Option<uuid::Uuid>,
     /// Print JSON

@@ -22,13 +22,16 @@ pub struct RecordArgs {
     /// New file to write, for example orders.tests/no-total.json [default: standard output]
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Outcome that the plugin must come to. For a success the target accepts the message; else it answers as it did
+    /// Outcome that the test expects: cancel if the plugin gives up, fault if it crashes or exceeds a limit. The test replays
+    /// the target's last answer; for a success it replaces a failed answer with 200
     #[arg(long, value_name = "OUTCOME", default_value = "success", value_parser = ["success", "retry", "cancel", "fault"])]
     expect: String,
-    /// Strike out mail addresses, and fields and headers whose names tell of secrets or of a person
+    /// Replace mail addresses with placeholders, and so the values of fields and headers whose names contain words such as
+    /// password, token or phone
     #[arg(long)]
     redact: bool,
-    /// Strike out the fields and headers of these names, at any depth; "key" is also the message's key
+    /// Replace the values of these fields (at any depth) and headers with placeholders, for example iban,note. The name
+    /// "key" also covers the message's key
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     strike: Vec<String>,
 }

@@ -20,9 +20,11 @@ pub enum PluginCommand {
         #[arg(long)]
         lang: Lang,
     },
-    /// Turn a core module, which C and Go compilers produce, into a component that a relay can load
+    /// Convert a plain WebAssembly module of a C or Go compiler into a component that a relay can load
+    ///
+    /// A project of "outboxd plugin new" is built by its own script, NAME/build
     Build {
-        /// Core module to read
+        /// Module to read
         #[arg(value_name = "NAME.core.wasm")]
         file: PathBuf,
         /// Component to write [default: NAME.wasm in the same folder]
@@ -37,14 +39,15 @@ pub enum PluginCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Test a component with its golden messages (NAME.tests/*.json), which also hold the answers: nothing is sent
+    /// Run a plugin's test cases, the golden messages NAME.tests/*.json. Each holds a message, the target's answers and the
+    /// expected outcome. Nothing is sent
     Test {
         /// Component to test, or a folder of components
         path: PathBuf,
     },
     /// Deliver one message with a component, without a database. Its requests are really sent
     Invoke(InvokeArgs),
-    /// Hand dead letters to a component and print what would become of each. The outbox is not changed
+    /// Run a plugin on dead letters and print each outcome. Nothing is sent without --live, and the outbox is not changed
     Try(Box<TryArgs>),
 }
 
@@ -60,7 +63,7 @@ pub struct ListArgs {
 
 #[derive(Debug, Args)]
 pub struct TryArgs {
-    /// Component to try, or the manifest of a built-in one
+    /// The plugin's .wasm file, or the .toml file of a built-in plugin
     pub file: PathBuf,
     /// Ids of the messages [default: the dead letters of the plugin's topics]
     #[arg(value_name = "ID", conflicts_with_all = ["filters", "dead"])]
@@ -71,7 +74,8 @@ pub struct TryArgs {
     /// Try at most this many messages, the newest ones
     #[arg(long, short = 'n', value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     pub limit: u32,
-    /// Answer every request with this status [default: the recorded answer for the recorded request, else 200]
+    /// Simulate this HTTP status for every request [default: the answer in the message's history if the request is the
+    /// same, else 200]
     #[arg(long, value_name = "STATUS", conflicts_with = "live", value_parser = clap::value_parser!(u16).range(200..600))]
     pub answer: Option<u16>,
     /// Send the requests to the real targets, one message at a time

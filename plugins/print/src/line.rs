@@ -2,6 +2,8 @@
 
 /// The payload is cut at this length, so that key and headers fit on the same line of the host's log. Bytes.
 const PAYLOAD_BYTES_MAX: usize = 3 << 10;
+/// The host logs no more of a call, and a line of megabytes would end it as a trap. Bytes.
+const LINE_BYTES_MAX: usize = 64 << 10;
 
 /// The payload as it is, then the key and the headers, if there are any.
 pub fn line(key: Option<&str>, headers: &[(String, String)], payload: &[u8]) -> String {
@@ -17,6 +19,7 @@ pub fn line(key: Option<&str>, headers: &[(String, String)], payload: &[u8]) -> 
     for (name, value) in headers {
         line += &format!(" header.{name}={value:?}");
     }
+    line.truncate(line.floor_char_boundary(LINE_BYTES_MAX));
     line
 }
 
@@ -30,6 +33,13 @@ mod tests {
 
         assert_eq!(line(None, &[], br#"{"hello": "world"}"#), r#"{"hello": "world"}"#);
         assert_eq!(line(Some("7"), &headers, b"{\n\"a\": 1}"), r#"{ "a": 1} key="7" header.tenant="e\nu""#);
+    }
+
+    #[test]
+    fn huge_headers_are_cut() {
+        let headers = [("a".to_owned(), "é".repeat(2 << 20))];
+
+        assert!(line(None, &headers, b"{}").len() <= LINE_BYTES_MAX);
     }
 
     #[test]

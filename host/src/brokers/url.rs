@@ -38,7 +38,9 @@ impl BrokerOptions {
         options.tls = tls.then(TlsFiles::default);
         match protocol {
             _ if path.is_empty() => {}
-            Protocol::Amqp if path.len() > 255 => return Err("names a virtual host of more than 255 bytes".into()),
+            Protocol::Amqp if decoded(path)?.len() > 255 => {
+                return Err("names a virtual host of more than 255 bytes".into());
+            }
             Protocol::Amqp => options.vhost = decoded(path)?,
             Protocol::Redis => {
                 options.redis.database =
@@ -90,7 +92,7 @@ fn decoded(text: &str) -> Result<String, String> {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
-        let (digits, rest) = part.split_at_checked(2).ok_or(WRONG)?;
+        let (digits, rest) = part.split_at_checked(2).filter(|_| !part.starts_with('+')).ok_or(WRONG)?;
         bytes.push(u8::from_str_radix(digits, 16).map_err(|_| WRONG)?);
         bytes.extend(rest.as_bytes());
     }
@@ -100,4 +102,18 @@ fn decoded(text: &str) -> Result<String, String> {
 fn encoded(text: &str) -> String {
     let is_special = |char: char| "%/?#@".contains(char) || char.is_ascii_control();
     text.chars().map(|char| if is_special(char) { format!("%{:02X}", char as u8) } else { char.into() }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_virtual_host_is_measured_as_the_broker_gets_it() {
+        let vhost = |path: &str| BrokerOptions::from_url(&format!("amqp://a/{path}")).map(|options| options.vhost);
+
+        assert_eq!(vhost(&"%2F".repeat(255)), Ok("/".repeat(255)));
+        assert!(vhost(&"a".repeat(256)).unwrap_err().contains("255 bytes"));
+        assert!(vhost("%+1").unwrap_err().contains("%25"));
+    }
 }

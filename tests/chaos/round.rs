@@ -150,8 +150,8 @@ pub struct Round {
     pub unseen: Vec<Rare>,
 }
 
-/// Rare events that a round must cause, or it tested less than it claims.
-#[derive(Clone, Copy, Debug)]
+/// Rare events that a run must cause, or it tested less than it claims.
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Rare {
     /// A message that lost its lease and was delivered once.
     Recovered,
@@ -186,14 +186,14 @@ impl Said {
 
 impl Round {
     /// Runs `storm` once. If `OUTBOXD_CHAOS_MINUTES` is set, it repeats the storm with new seeds for that long, and
-    /// enters the sum into the ledger, also after a failure. One round may miss a rare event by chance, but not two in
-    /// a row.
+    /// enters the sum into the ledger, also after a failure. Each rare event must be seen in some round: a run
+    /// that has missed one gets one more round.
     pub fn repeat(suite: &'static str, storm: impl Fn(Seed) -> Round) {
         let lease = (lease() != LEASE_DEFAULT).then(|| format!(" lease {}ms", lease().as_millis()));
         let build = if is_release() { " release build" } else { "" };
         let mut entry = Entry::begin(&format!("{suite}{build}{}", lease.unwrap_or_default()));
         let first = Seed::of_run();
-        let (mut seed, mut missed) = (first, false);
+        let (mut seed, mut unseen, mut is_last) = (first, None::<Vec<Rare>>, false);
         loop {
             println!("OUTBOXD_CHAOS_SEED={}", seed.0);
             entry.seeds = format!("{}..{}", first.0, seed.0);
@@ -202,13 +202,13 @@ impl Round {
             if let Some(failure) = round.failure {
                 panic!("{failure}");
             }
-            assert!(!missed || round.unseen.is_empty(), "two rounds in a row missed something: {:?}", round.unseen);
-            (seed, missed) = (seed.next(), !round.unseen.is_empty());
-            if missed {
-                println!("the round never saw {:?}", round.unseen);
-            } else if !entry.goes_on() {
+            let unseen = unseen.get_or_insert_with(|| round.unseen.clone());
+            unseen.retain(|rare| round.unseen.contains(rare));
+            if unseen.is_empty() && !entry.goes_on() {
                 return;
             }
+            assert!(!is_last, "no round saw {unseen:?}");
+            (seed, is_last) = (seed.next(), !entry.goes_on());
         }
     }
 

@@ -266,7 +266,7 @@ impl Relay<'_> {
         let before = self.log().matches(" serves ").count();
         self.write_manifests();
         let served = || self.log().matches(" serves ").count();
-        assert!(wait_for(LIVE_WITHIN, || served() > before), "relay {} does not swap its plugins", self.number);
+        assert!(wait_for(LIVE_WITHIN, || served() > before), "a relay does not swap its plugins:\n{}", self.log());
         self.stage.faults.note(Kind::Swapped, Some(self.incarnation), from);
     }
 

@@ -117,7 +117,8 @@ pub const BUGS: &[Bug] = &[
     simulated(34, "a retry or a cancel publishes", "core: claim.rs", SEQUELS, &["are not those of its end"]),
     simulated(35, "a copy is made without a fence", "store: memory", SEQUELS, &["are not those of its end"]),
     simulated(36, "a checkpoint is saved without a fence", "store: memory", SEQUELS, &["a checkpoint was saved without its lease"]),
-    stored(37, "a frozen relay keeps its locks on MySQL", "a_relay_that_freezes_amid_a_claim", &["the lock is gone"]),
+    // Its test waits a whole minute for the lock to go.
+    Bug { within: Duration::from_secs(120), ..stored(37, "a frozen relay keeps its locks on MySQL", "a_relay_that_freezes_amid_a_claim", &["the lock is gone"]) },
     stored(38, "a follow-up is published without a fence on MySQL", "a_lost_lease_publishes_nothing", &["sequels::mysql::a_lost_lease_publishes_nothing"]),
     simulated(39, "a limited key has a turn too many", "core: turns.rs", STORM, &["may be under way"]),
     simulated(40, "the second message of an ordered key gets the turn", "core: turns.rs", STORM, &["which is the earlier of its key|of one key are under way at once"]),

@@ -3,7 +3,7 @@ use std::time::Duration;
 use outboxd_core::{Attempt, LeaseStatus, MessageId, Reason, State, Transition};
 use outboxd_store::{Changed, Finished, MessageFilter, Selection, TopicStats};
 
-use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, lane, on_every_store, retry};
+use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, lane, on_every_store, retry, settlement};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const ALL: Selection = Selection::Matching { topic: None, reason: None };
@@ -16,6 +16,7 @@ on_every_store! {
     stats_count_each_topic
     a_redrive_starts_a_dead_letter_anew
     a_redrive_takes_the_oldest_deaths_and_spreads_them
+    deaths_of_one_batch_are_redriven_by_their_ids_whatever_their_reasons
     a_redrive_chooses_by_topic_and_reason
     a_redrive_never_touches_a_live_message
     a_redriven_message_is_not_expired_at_once
@@ -156,6 +157,20 @@ pub async fn a_redrive_takes_the_oldest_deaths_and_spreads_them(store: TestStore
     store.age(MINUTE).await;
     assert_eq!(store.claim(10).await.len(), 3, "two whose lease lapsed, and the third");
     assert_eq!(store.admin.redrive(&ALL, 10, Duration::ZERO, Duration::ZERO).await.unwrap(), 1);
+}
+
+async fn deaths_of_one_batch_are_redriven_by_their_ids_whatever_their_reasons(store: TestStore) {
+    let published = store.publish(vec![draft(TOPIC); 3]).await;
+    let mut claims = store.claim(3).await;
+    claims.sort_by_key(|claim| claim.message.id);
+    let deaths =
+        [Reason::Trap, Reason::Deadline, Reason::Cpu].map(|reason| Transition::Dead { reason, error: "".into() });
+    let batch: Vec<_> = claims.iter().zip(deaths).map(|(claim, death)| settlement(claim, death)).collect();
+    store.outbox.settle(&batch).await.unwrap();
+
+    store.admin.redrive(&ALL, 1, Duration::ZERO, Duration::ZERO).await.unwrap();
+
+    assert_eq!(ids(&store.claim(3).await), [published[0]]);
 }
 
 async fn a_redrive_chooses_by_topic_and_reason(store: TestStore) {

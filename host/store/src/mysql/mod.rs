@@ -23,7 +23,7 @@ pub(crate) use doctor::examine;
 pub(crate) use migrate::{check_version, migrate, print};
 
 crate::table::statements! {
-    session due_topics latest claimed claim lease set_aside held renew settle settle_delete
+    session due_topics latest claimed claim lease set_aside held renew settle_moment settle settle_delete
     has_turn due claim_by_key free_keys add_keys lock_keys first_waiting read_messages read_held
     lock let_go hold write_turns forget_keys
     keys depth skip_key resume_key ordered_topics unorder unorder_keys spaced

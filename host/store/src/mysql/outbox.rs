@@ -84,7 +84,7 @@ impl OutboxStore for MySql {
 /// The writes of one transaction on messages under a lease.
 #[derive(Default)]
 struct Writes {
-    /// Each is fenced by its lease id.
+    /// Each that writes a message is fenced by its lease id.
     statements: Vec<Sql>,
     follow_ups: Vec<(Held, Sql)>,
     /// The reports to keys.
@@ -109,11 +109,11 @@ impl MySql {
         self.write_held(&held, Writes { statements, follow_ups, told, ended: ended(settlements) }).await
     }
 
-    /// Makes one statement for changes that differ only in their entries of the history.
+    /// Makes the statements of a settle: one for changes that differ only in their entries of the history.
     fn statements(&self, changes: &[Change]) -> Vec<Sql> {
         let ids = |changes: &[&Change]| list(changes.iter().map(|one| one.id.0));
         let groups = grouped(changes, |one| (one.lease_id.0, one.state, one.after_ms, one.reason, &one.error));
-        let mut statements = Vec::new();
+        let mut statements = vec![fill!(self.sql.settle_moment)];
         for ((lease_id, state, after_ms, reason, error), alike) in groups {
             if state == DELETED {
                 statements.push(fill!(self.sql.settle_delete, ids(&alike), lease_id));

@@ -1,23 +1,23 @@
 -- Writes one transition for messages that a lease still holds: ?1 ids, ?2 lease id, ?3 state, ?4 wait in milliseconds,
 -- ?5 reason, ?6 error, ?7 an entry of the history for each id, ?8 whether it is a release:
--- the attempt is not spent, and lapses stay.
+-- the attempt is not spent, and lapses stay. It follows settle_moment.sql.
 update {table} force index (primary)
 set state = ?3,
-    available_at = if(?3 = 'pending', utc_timestamp(6) + interval ?4 * 1000 microsecond, available_at),
+    available_at = if(?3 = 'pending', cast(@outboxd_now as datetime(6)) + interval ?4 * 1000 microsecond, available_at),
     lease_id = null,
     attempts = greatest(attempts - ?8, 0),
     lapses = if(?8, lapses, 0),
     reason = ?5,
     last_error = ?6,
-    delivered_at = if(?3 = 'delivered', utc_timestamp(6), null),
+    delivered_at = if(?3 = 'delivered', cast(@outboxd_now as datetime(6)), null),
     checkpoint = if(?3 = 'delivered', null, checkpoint),
-    dead_at = if(?3 = 'dead', utc_timestamp(6), null),
+    dead_at = if(?3 = 'dead', cast(@outboxd_now as datetime(6)), null),
     history = json_array_append(
         if(json_length(history) < 20, history, json_remove(history, '$[0]')),
         '$',
         json_set(
             convert(elt(field(id, ?1), ?7) using utf8mb4),
-            '$.at_ms', timestampdiff(microsecond, '1970-01-01', utc_timestamp(6)) div 1000
+            '$.at_ms', timestampdiff(microsecond, '1970-01-01', cast(@outboxd_now as datetime(6))) div 1000
         )
     )
 where id in (?1)

@@ -1,5 +1,5 @@
 use std::io::{Read, Write};
-use std::net::Shutdown;
+use std::net::{Shutdown, TcpStream};
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -81,10 +81,11 @@ async fn a_connection_that_its_target_has_closed_is_given_up_without_another_req
     assert_eq!(was_read.recv_timeout(PATIENCE), Ok(Some(0)));
 }
 
-#[tokio::test]
-async fn a_target_that_answers_before_it_has_read_the_body_gets_all_of_it() {
-    // More than the buffers of the sockets hold.
-    const BYTES: u64 = 16 << 20;
+/// A body that is larger than the buffers of the sockets.
+const BYTES: u64 = 16 << 20;
+
+/// Loads a plugin that posts [`BYTES`] to a target that answers at once, and hands each unread body over.
+async fn answered_early(limits: &str) -> (OnePlugin, Server, mpsc::Receiver<TcpStream>) {
     let (hand_over, handed) = mpsc::channel();
     let server = Server::silent(move |stream, _| {
         let mut head = vec![];
@@ -104,9 +105,19 @@ async fn a_target_that_answers_before_it_has_read_the_body_gets_all_of_it() {
             (i32.const 0) (i32.const {BYTES}) (i32.const 0) (i64.const 0) (i32.const 256))
           (call $ok))"#
     );
-    let manifest = format!("[limits]\nupload = \"16MiB\"\ncpu = \"10s\"\n[grants]\nhosts = [\"{url}\"]");
+    let manifest = format!("[limits]\nupload = \"16MiB\"\ncpu = \"3s\"\n{limits}\n[grants]\nhosts = [\"{url}\"]");
     let options = SandboxOptions { payload_bytes_max: BYTES, ..options() };
-    let plugin = load_with(options, &posts_its_memory, &manifest).await.unwrap();
+    (load_with(options, &posts_its_memory, &manifest).await.unwrap(), server, handed)
+}
+
+/// Counts the bytes that come of a body.
+fn received(body: TcpStream) -> u64 {
+    std::io::copy(&mut body.take(BYTES), &mut std::io::sink()).unwrap()
+}
+
+#[tokio::test]
+async fn a_target_that_answers_before_it_has_read_the_body_gets_all_of_it() {
+    let (plugin, _server, bodies) = answered_early("").await;
 
     // The second request must not queue up behind the rest of the first.
     for _ in 0..2 {
@@ -114,9 +125,19 @@ async fn a_target_that_answers_before_it_has_read_the_body_gets_all_of_it() {
     }
 
     for _ in 0..2 {
-        let mut body = handed.recv_timeout(PATIENCE).unwrap().take(BYTES);
-        assert_eq!(std::io::copy(&mut body, &mut std::io::sink()).unwrap(), BYTES);
+        assert_eq!(received(bodies.recv_timeout(PATIENCE).unwrap()), BYTES);
     }
+}
+
+/// docs/sandbox.md: "gets the rest of it until the call's deadline"
+#[tokio::test]
+async fn a_body_that_its_target_leaves_unread_is_cut_at_the_deadline() {
+    let (plugin, _server, bodies) = answered_early("deadline = \"4s\"").await;
+    assert_eq!(call(&plugin, "{}").await.http_status, Some(202));
+
+    tokio::time::sleep(Duration::from_secs(5)).await;
+
+    assert!(received(bodies.recv_timeout(PATIENCE).unwrap()) < BYTES);
 }
 
 /// docs/sandbox.md: "waiting for an answer or a core is free"

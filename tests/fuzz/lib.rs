@@ -8,6 +8,9 @@ use std::path::{Path, PathBuf};
 /// Addresses in every notation.
 #[path = "targets/address.rs"]
 mod address;
+/// The answers of targets, as the host and the ready plugins read them.
+#[path = "targets/answer.rs"]
+mod answer;
 /// Requests that are signed for AWS.
 #[path = "targets/aws.rs"]
 mod aws;
@@ -47,6 +50,9 @@ mod store;
 /// Names of tables.
 #[path = "targets/table.rs"]
 mod table;
+/// Settings with places for a message's values and for secrets.
+#[path = "targets/template.rs"]
+mod template;
 /// URLs that plugins ask for.
 #[path = "targets/url.rs"]
 mod url;
@@ -59,6 +65,7 @@ type Target = fn(&[u8]);
 /// All targets, each with the name of its corpus.
 pub const TARGETS: &[(&str, Target)] = &[
     ("address", address::try_one),
+    ("answer", answer::try_one),
     ("aws", |bytes| as_text(bytes, aws::try_one)),
     ("broker", |bytes| as_text(bytes, broker::try_one)),
     ("config", |bytes| as_text(bytes, config::try_one)),
@@ -72,6 +79,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("search", |bytes| as_text(bytes, search::try_one)),
     ("store", store::try_one),
     ("table", |bytes| as_text(bytes, table::try_one)),
+    ("template", |bytes| as_text(bytes, template::try_one)),
     ("url", |bytes| as_text(bytes, url::try_one)),
     ("verdict", verdict::try_one),
 ];

@@ -1,14 +1,12 @@
 //! Entrances for `tests/fuzz`. Other programs must not use them.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
-use http::request::Parts;
-use http::{HeaderValue, Method, Uri};
 use outboxd_core::Outcome;
 use wasmtime::Trap;
 
 use super::compile::check_kind;
-use super::egress::{AwsSigner, Destination, EgressPolicy, HostPattern};
+pub use super::egress::fuzzing::{admitted, aws_authorization, filled_url, raw_status, retry_after};
 use super::limits::Limits;
 use super::sandbox::messages::{Failure, Retry};
 use super::sandbox::{Ended, Observations, judge};
@@ -16,20 +14,6 @@ use super::sandbox::{Ended, Observations, judge};
 /// Checks a plugin's file before wasmtime sees it.
 pub fn component_kind(bytes: &[u8]) -> Result<(), String> {
     check_kind(bytes)
-}
-
-/// Checks that a plugin with these granted hosts may send a request there.
-pub fn admitted(hosts: &[HostPattern], method: &Method, uri: &Uri) -> Result<Destination, String> {
-    let policy = EgressPolicy { hosts: hosts.to_vec(), ..EgressPolicy::default() };
-    policy.admit(method, uri).map_err(|error| error.to_string())
-}
-
-/// The header `authorization` of a request to a service of AWS, with a fixed key and time.
-pub fn aws_authorization(service: &str, mut head: Parts, body: &[u8]) -> Option<HeaderValue> {
-    let signer =
-        AwsSigner { region: "eu".into(), service: service.into(), key_id: "id".into(), secret_key: "key".into() };
-    signer.sign(&mut head, body, UNIX_EPOCH).ok()?;
-    head.headers.remove("authorization")
 }
 
 /// The end of a guest's call: an answer, or a trap of that code.

@@ -1,6 +1,5 @@
 //! An answer of AWS that is no receipt, and its meaning for the message.
 
-use outboxd_plugin::http::Answer;
 use serde_json::Value;
 
 /// The most that a reason quotes. Characters.
@@ -22,11 +21,10 @@ pub enum Cause {
 
 impl Refusal {
     /// Reads an error in JSON or XML.
-    pub fn of(answer: &Answer) -> Refusal {
-        let (status, body) = (answer.status, answer.text());
-        let json: Value = serde_json::from_str(&body).unwrap_or_default();
-        let code = json["__type"].as_str().and_then(|name| name.rsplit('#').next()).or(element(&body, "Code"));
-        let text = json["message"].as_str().or(json["Message"].as_str()).or(element(&body, "Message")).unwrap_or(&body);
+    pub fn of(status: u16, body: &str) -> Refusal {
+        let json: Value = serde_json::from_str(body).unwrap_or_default();
+        let code = json["__type"].as_str().and_then(|name| name.rsplit('#').next()).or(element(body, "Code"));
+        let text = json["message"].as_str().or(json["Message"].as_str()).or(element(body, "Message")).unwrap_or(body);
         let code = code.unwrap_or("without a receipt");
         let excerpt: String =
             text.chars().take(EXCERPT_MAX).map(|char| if char.is_control() { ' ' } else { char }).collect();
@@ -70,7 +68,7 @@ mod tests {
             (400, "<Code>KMSThrottling</Code>", Cause::Throttling),
             (502, "[1]", Cause::Other),
         ] {
-            assert_eq!(Refusal::of(&Answer { status, headers: vec![], body: body.into() }).cause, cause, "{body}");
+            assert_eq!(Refusal::of(status, body).cause, cause, "{body}");
         }
     }
 }

@@ -28,5 +28,5 @@ pub fn request(post: Request, topic_arn: &str, message: &Outgoing<'_>) -> Reques
 /// A status of 200 is not enough: a receipt has an id.
 pub fn receipt(answer: &Answer) -> Result<(), Refusal> {
     let has_id = element(&answer.text(), "MessageId").is_some_and(|id| !id.is_empty());
-    if answer.status == 200 && has_id { Ok(()) } else { Err(Refusal::of(answer)) }
+    if answer.status == 200 && has_id { Ok(()) } else { Err(Refusal::of(answer.status, &answer.text())) }
 }

@@ -23,7 +23,7 @@ pub fn request(post: Request, queue_url: &str, message: &Outgoing<'_>) -> Reques
 pub fn receipt(answer: &Answer, sent: &str) -> Result<(), Refusal> {
     let receipt: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     if answer.status != 200 || !receipt["MessageId"].is_string() {
-        return Err(Refusal::of(answer));
+        return Err(Refusal::of(answer.status, &answer.text()));
     }
     if receipt["MD5OfMessageBody"] != md5(sent) {
         return Err(Refusal { cause: Cause::Other, reason: "answered 200 with the checksum of another body".into() });

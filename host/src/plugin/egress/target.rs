@@ -15,7 +15,7 @@ use super::error::EgressError;
 pub(super) struct Signal {
     target: Target,
     /// The wait before the next try. None after a success.
-    retry_after: Option<Duration>,
+    pub(super) retry_after: Option<Duration>,
 }
 
 impl Signal {

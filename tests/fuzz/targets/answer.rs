@@ -1,0 +1,39 @@
+use http::header::RETRY_AFTER;
+use http::{HeaderMap, HeaderValue, StatusCode};
+use outboxd::plugin::fuzzing::{raw_status, retry_after};
+
+use self::cluster::Redirect;
+use self::refusal::{Cause, Refusal};
+
+// The plugins' files are compiled here, since only code of this workspace guides the search.
+#[path = "../../../plugins/redis/src/cluster.rs"]
+#[allow(dead_code)]
+mod cluster;
+#[path = "../../../plugins/aws/src/refusal.rs"]
+mod refusal;
+
+/// The bytes are read as the start of an answer, as `Retry-After`, as an error of AWS and as an error of Redis.
+pub fn try_one(bytes: &[u8]) {
+    if let Some(status) = raw_status(bytes) {
+        assert!(bytes.starts_with(b"HTTP/1.") && &bytes[9..12] == status.as_str().as_bytes());
+        assert!(!status.is_informational());
+    }
+
+    let headers: HeaderMap = HeaderValue::from_bytes(bytes).into_iter().map(|value| (RETRY_AFTER, value)).collect();
+    assert_eq!(retry_after(StatusCode::OK, &headers), None, "a success is tried again");
+    assert!(retry_after(StatusCode::TOO_MANY_REQUESTS, &headers).is_none_or(|wait| !wait.is_zero()));
+
+    let text = String::from_utf8_lossy(bytes);
+    let Refusal { cause, reason } = Refusal::of(400, &text);
+    assert!(reason.starts_with("answered 400 "));
+    // JSON may spell a letter as an escape.
+    assert!(
+        cause != Cause::Message || text.contains("Invalid") || text.contains('\\'),
+        "the message dies of {reason:?}"
+    );
+
+    if let Some(redirect) = Redirect::parse(&text, "node:6379") {
+        let again = format!("{} 1 {}", if redirect.once { "ASK" } else { "MOVED" }, redirect.address);
+        assert_eq!(Redirect::parse(&again, "other:1"), Some(redirect), "an address is read as another");
+    }
+}

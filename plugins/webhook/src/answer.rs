@@ -36,9 +36,11 @@ pub struct Answer<'a> {
 /// Decides, as Standard Webhooks recommend: 410 alone says that nobody will ever listen here again; any other answer but 2xx
 /// may change while the message waits. The statuses that ask for patience are retried whatever the settings say.
 pub fn verdict(answer: &Answer, on_4xx: On4xx, now: SystemTime) -> Verdict {
+    if (200..=299).contains(&answer.status) {
+        return Verdict::Delivered;
+    }
     let reason = describe(answer);
     match answer.status {
-        200..=299 => Verdict::Delivered,
         410 => Verdict::Cancel(reason),
         408 | 425 | 429 => Verdict::Throttled { reason, after_ms: asked_wait_ms(answer, now) },
         // Without `Retry-After` the host decides: it counts failures, and its pauses grow.

@@ -34,12 +34,13 @@ impl Guest for Webhook {
         // Wrong settings are the operator's to correct, and no reason to lose a message.
         let settings = Settings::parse(entries).map_err(later)?;
         let now = SystemTime::now();
+        let timestamp = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()).to_string();
 
-        let signatures = signatures(&message, &settings, now)?;
+        let signatures = signatures(&message, &settings, &timestamp)?;
         let request = Request {
             method: "POST".into(),
             url: settings.url.url(&fields(&message)).map_err(Failure::Cancel)?,
-            headers: headers(&message, &settings, now, &signatures)?,
+            headers: headers(&message, &settings, timestamp, &signatures)?,
             body: message.payload,
             timeout_ms: Some(settings.timeout_ms(context::deadline_ms())),
         };
@@ -69,7 +70,7 @@ fn fields(message: &Message) -> Fields<'_> {
 fn headers(
     message: &Message,
     settings: &Settings,
-    now: SystemTime,
+    timestamp: String,
     signatures: &Signatures,
 ) -> Result<Vec<(String, String)>, Failure> {
     let header = |name: &str, value: String| (name.to_string(), value);
@@ -78,7 +79,7 @@ fn headers(
         header("user-agent", concat!("outboxd-webhook/", env!("CARGO_PKG_VERSION")).into()),
         header("idempotency-key", context::idempotency_key()),
         header("webhook-id", message.id.clone()),
-        header("webhook-timestamp", seconds(now).to_string()),
+        header("webhook-timestamp", timestamp),
     ];
     headers.extend(signatures.header().map(|signatures| header("webhook-signature", signatures)));
     headers.extend(context::traceparent().map(|parent| header("traceparent", parent)));
@@ -90,22 +91,18 @@ fn headers(
     Ok(headers)
 }
 
-fn seconds(now: SystemTime) -> u64 {
-    now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
-}
-
-fn signatures(message: &Message, settings: &Settings, now: SystemTime) -> Result<Signatures, Failure> {
+fn signatures(message: &Message, settings: &Settings, timestamp: &str) -> Result<Signatures, Failure> {
     let mut signatures = Signatures::default();
     if settings.secrets.is_empty() {
         return Ok(signatures);
     }
-    let content = signed_content(&message.id, seconds(now), &message.payload);
+    let content = signed_content(&message.id, timestamp, &message.payload);
     for secret in &settings.secrets {
         // The secret itself says of which kind it is: a private key is written `whsk_…`.
         let signed = match hmac_sha256(secret, &content) {
             Err(SignError::WrongKind) => ed25519(secret, &content).map(|signature| (v1a(&signature), None)),
             mac => mac.map(|mac| {
-                let decoded = hmac_sha256(&format!("whsec_{secret}"), &content).ok();
+                let decoded = hmac_sha256(&["whsec_", secret].concat(), &content).ok();
                 (v1(&mac), decoded.map(|mac| v1(&mac)))
             }),
         };

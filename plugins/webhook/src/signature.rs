@@ -5,20 +5,18 @@ use base64::engine::general_purpose::STANDARD;
 
 /// The bytes that a signature covers: id, second of sending and body. A receiver can so notice a changed body, and
 /// refuse an old request that somebody sends again. Dots part the three, since an id, a UUID, has none.
-pub fn signed_content(id: &str, timestamp: u64, body: &[u8]) -> Vec<u8> {
-    let mut content = format!("{id}.{timestamp}.").into_bytes();
-    content.extend_from_slice(body);
-    content
+pub fn signed_content(id: &str, timestamp: &str, body: &[u8]) -> Vec<u8> {
+    [id.as_bytes(), timestamp.as_bytes(), body].join(&b'.')
 }
 
 /// A symmetric signature: an HMAC-SHA-256 over [`signed_content`].
 pub fn v1(mac: &[u8]) -> String {
-    format!("v1,{}", STANDARD.encode(mac))
+    ["v1,", &STANDARD.encode(mac)].concat()
 }
 
 /// An asymmetric signature: Ed25519 over [`signed_content`].
 pub fn v1a(signature: &[u8]) -> String {
-    format!("v1a,{}", STANDARD.encode(signature))
+    ["v1a,", &STANDARD.encode(signature)].concat()
 }
 
 /// The signatures of one request, of which a receiver takes whichever fits its key.
@@ -66,7 +64,7 @@ mod tests {
     #[test]
     fn the_signature_is_the_one_of_the_standard_example() {
         let key = STANDARD.decode("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
-        let content = signed_content("msg_p5jXN8AQM9LWM0D4loKWxJek", 1614265330, br#"{"test": 2432232314}"#);
+        let content = signed_content("msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", br#"{"test": 2432232314}"#);
 
         let mac = Hmac::<sha2::Sha256>::new_from_slice(&key).unwrap().chain_update(&content).finalize().into_bytes();
 

@@ -56,6 +56,15 @@ mod tests {
         assert_eq!(component_of("[settings]\ncomponent = \"builtin:print\""), None);
     }
 
+    /// Another version of Rust could lead past `plugins/webhook/src/libc.rs`, and each call would be dearer.
+    #[test]
+    fn webhook_imports_no_streams() {
+        let component = component_of("component = \"builtin:webhook\"").unwrap();
+        let names = String::from_utf8_lossy(&component);
+
+        assert!(names.contains("wasi:config/store") && !names.contains("wasi:io/streams"));
+    }
+
     #[test]
     fn a_wrong_name_and_a_slip_are_mistakes_of_the_plugin_and_no_other_component_serves() {
         assert_eq!(component_of("component = \"builtin:pirnt\""), Some(Bytes::new()));

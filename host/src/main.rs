@@ -1,5 +1,7 @@
 //! Parse, run, exit code: see `outboxd::cli`.
 
+mod allocator;
+
 fn main() -> std::process::ExitCode {
     outboxd::cli::main()
 }

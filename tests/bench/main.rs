@@ -4,6 +4,8 @@
 //! mean nothing. The benchmark needs PostgreSQL and MariaDB, and starts servers of its own, which wait for the disk as
 //! in production.
 
+#[path = "../../host/src/allocator.rs"]
+mod allocator;
 mod backlog;
 #[cfg(all(feature = "kafka", feature = "rabbitmq", feature = "nats", feature = "redis"))]
 mod brokers;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use outboxd_core::{Claim, KEY_FAILURES_MAX, Lane, Order, Rest, RestCause, Settlement, State, Transition};
+use outboxd_core::{Claim, KEY_FAILURES_MAX, Lane, LeaseStatus, Order, Rest, RestCause, Settlement, State, Transition};
 use outboxd_store::{Changed, KeyFilter, KeyState};
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, ids, on_every_store, retry, settlement};
-use crate::keys::{BLOCK, key_state};
+use crate::keys::{BLOCK, SKIP, key_state};
 use crate::limits::{MINUTE, TWO};
 
 on_every_store! {
@@ -22,6 +22,7 @@ on_every_store! {
     results_of_a_key_that_are_settled_together_are_added_up
     the_longest_rest_of_a_key_says_why
     topics_that_wait_only_for_the_spacing_of_calls_are_listed
+    a_late_result_gives_no_turn_of_a_key_that_has_rested
 }
 
 impl TestStore {
@@ -232,4 +233,17 @@ async fn topics_that_wait_only_for_the_spacing_of_calls_are_listed(store: TestSt
     store.admin.resume(TOPIC).await.unwrap();
     store.age(2 * MINUTE).await;
     assert_eq!(store.admin.spaced().await.unwrap(), [], "it may go on");
+}
+
+/// docs/reliability.md: "A late result changes nothing."
+async fn a_late_result_gives_no_turn_of_a_key_that_has_rested(store: TestStore) {
+    let published = store.publish_keyed(&["a", "a"]).await;
+    let first = &store.claim_by_key(9, SKIP).await[0];
+    store.settle_with(first, Transition::Delivered, Rest { time: MINUTE, ..Rest::default() }).await;
+    store.age(2 * MINUTE).await;
+
+    assert_eq!(store.settle_one(first, Transition::Delivered).await, LeaseStatus::Lost);
+
+    assert_eq!(store.state_of(published[1]).await, State::Held);
+    assert_eq!(ids(&store.claim_by_key(9, SKIP).await), [published[1]]);
 }

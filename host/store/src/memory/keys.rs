@@ -39,10 +39,17 @@ impl Row {
 impl Table {
     /// Gives free turns to waiting messages, and holds other due ones. Answers how many keys it changed.
     pub(super) fn arrange(&mut self, lanes: &[Lane], look: Look) -> u64 {
-        lanes.iter().map(|lane| self.arrange_topic(lane, look)).sum()
+        lanes.iter().map(|lane| self.arrange_topic(lane, look, |_| true)).sum()
     }
 
-    fn arrange_topic(&mut self, lane: &Lane, look: Look) -> u64 {
+    /// Gives the turns that have ended in these keys to their next messages. Other keys wait for a claim.
+    pub(super) fn pass_turns(&mut self, lanes: &[Lane], keys: &[KeyName]) {
+        for lane in lanes {
+            self.arrange_topic(lane, Look::Ended, |name| keys.contains(name));
+        }
+    }
+
+    fn arrange_topic(&mut self, lane: &Lane, look: Look, is_chosen: impl Fn(&KeyName) -> bool) -> u64 {
         let now = self.now();
         let mut messages: BTreeMap<KeyName, Vec<(u64, MessageId)>> = BTreeMap::new();
         for (id, row) in self.rows.iter().filter(|(_, row)| *row.topic == *lane.topic) {
@@ -53,7 +60,9 @@ impl Table {
             messages.entry(name).or_default().push((row.seq, *id));
         }
         let mut changed = 0;
-        for name in self.keys.keys().filter(|name| *name.0 == *lane.topic).cloned().collect::<Vec<_>>() {
+        for name in
+            self.keys.keys().filter(|name| *name.0 == *lane.topic && is_chosen(name)).cloned().collect::<Vec<_>>()
+        {
             let mut messages = messages.remove(&name).unwrap_or_default();
             messages.sort_unstable();
             changed += u64::from(self.arrange_key(&name, &messages, lane.order, look, now));
@@ -123,8 +132,8 @@ impl Table {
         })
     }
 
-    /// Applies the results of messages to their keys; results of messages without a turn are ignored.
-    pub(super) fn tell_keys(&mut self, told: impl IntoIterator<Item = Told<MessageId>>) {
+    /// Applies the results of messages to their keys; results of messages without a turn are ignored. Answers the keys that heard one.
+    pub(super) fn tell_keys(&mut self, told: impl IntoIterator<Item = Told<MessageId>>) -> Vec<KeyName> {
         let now = self.now();
         let mut by_key: BTreeMap<KeyName, Vec<Told<MessageId>>> = BTreeMap::new();
         for one in told {
@@ -133,9 +142,10 @@ impl Table {
                 by_key.entry(name).or_default().push(one);
             }
         }
-        for (name, told) in by_key {
-            self.keys.entry(name).and_modify(|key| key.hear(&told.iter().collect::<Vec<_>>(), now));
+        for (name, told) in &by_key {
+            self.keys.entry(name.clone()).and_modify(|key| key.hear(&told.iter().collect::<Vec<_>>(), now));
         }
+        by_key.into_keys().collect()
     }
 
     /// The number of calls in a row of a message's key that its target has failed.

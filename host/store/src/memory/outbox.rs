@@ -153,7 +153,8 @@ impl MemoryStore {
             held.push((change.id, change.lease_id));
             changed.push(change);
         }
-        table.tell_keys(changed.iter().filter(|change| change.tells_key()).map(|change| Told::of(change.id, change)));
+        let told = changed.iter().filter(|change| change.tells_key()).map(|change| Told::of(change.id, change));
+        let keys = table.tell_keys(told);
         for change in changed {
             let Some(state) = State::parse(change.state) else {
                 table.rows.remove(&change.id);
@@ -175,7 +176,7 @@ impl MemoryStore {
             row.history.push(change.entry.at(now));
             also(row);
         }
-        table.arrange(&ended(asked), Look::Ended);
+        table.pass_turns(&ended(asked), &keys);
         asked
             .iter()
             .map(|one| if held.contains(&(one.id, one.lease_id)) { LeaseStatus::Held } else { LeaseStatus::Lost })

@@ -35,7 +35,6 @@ async fn a_form_lets_the_selected_keys_go_on() {
     assert_eq!(submit(&admin, "/do/keys/skip", "back=/keys").await.status, StatusCode::BAD_REQUEST);
 }
 
-/// docs/keys.md: "The [admin page](admin.md) shows the same under Keys"
 #[tokio::test]
 async fn the_page_shows_what_blocks_a_key_and_a_form_redrives_it() {
     let (store, head) = blocked().await;
@@ -80,7 +79,6 @@ async fn a_form_ends_the_wait_of_a_key() {
     assert_eq!(store.due_topics().await.expect("in memory").topics.len(), 1);
 }
 
-/// docs/keys.md: "`outboxd keys --state paused` and the admin page show why a key rests"
 #[tokio::test]
 async fn the_page_shows_why_a_limited_key_rests_and_a_form_ends_it() {
     let store = Arc::new(MemoryStore::default());

@@ -17,7 +17,6 @@ fn put(store: &MemoryStore, payload: &str, id: Option<&str>) -> String {
         .to_string()
 }
 
-/// docs/on-call.md: "Text is searched in the newest 20,000 messages"
 #[tokio::test]
 async fn a_search_says_where_it_stopped_and_still_shows_older_undelivered_matches() {
     let store = Arc::new(MemoryStore::default());

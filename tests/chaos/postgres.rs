@@ -22,7 +22,6 @@ const KILLS: Numbers = Numbers {
 const NETWORK: Numbers =
     Numbers { kills: 20, cuts: 6, blackholes: 3, half_opens: 3, delays: 3, swallowed_replies: 10, ..Numbers::NONE };
 
-/// docs/keys.md: "Order holds while relays are killed, frozen and cut off"
 #[test]
 fn nothing_is_lost_when_relays_and_database_are_killed() {
     let _alone = alone();
@@ -37,7 +36,6 @@ fn nothing_is_lost_when_relays_and_database_are_killed() {
     });
 }
 
-/// docs/keys.md: "Order holds while relays are killed, frozen and cut off"
 #[test]
 fn nothing_is_lost_when_the_network_fails() {
     let _alone = alone();

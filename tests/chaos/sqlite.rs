@@ -23,7 +23,6 @@ const CHECK_EVERY: Duration = Duration::from_secs(3);
 /// The faults in CI.
 const NUMBERS: Numbers = Numbers { kills: 200, pauses: 10, leaves: 10, ..Numbers::NONE };
 
-/// docs/keys.md: "Order holds while relays are killed, frozen and cut off"
 #[test]
 fn nothing_is_lost_when_relays_on_sqlite_are_killed() {
     let _alone = alone();

@@ -69,27 +69,13 @@ fn assert_sound<const N: usize>() {
     let explored = explore::<N>(Rules::AsBuilt, World::reduced);
     let (states, events) = explored.unwrap_or_else(|broken| panic!("{broken}"));
 
-    let told = format!("{N} messages, {RELAYS} relays, {MAX_ATTEMPTS} attempts: {} states", with_spaces(states));
-    println!("{told}");
-    docs_say(&told);
+    println!("{N} messages, {RELAYS} relays, {MAX_ATTEMPTS} attempts: {states} states");
     use Event::*;
     for rare in
         [Refused, Interrupted, SettledLate, Fenced, SettleAnswerLost, GivenUp, FoundLost, LapsedInACall, Redriven]
     {
         assert!(events.contains(&rare), "the space holds no {rare:?}");
     }
-}
-
-fn docs_say(told: &str) {
-    let docs = include_str!("../../docs/reliability.md").split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(docs.contains(told), "docs/reliability.md should say: {told}");
-}
-
-/// Writes a number in groups of three digits.
-fn with_spaces(number: u64) -> String {
-    let digits = number.to_string();
-    let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().map(|group| String::from_utf8_lossy(group)).collect();
-    groups.join(" ")
 }
 
 /// `OUTBOXD_MODEL_MESSAGES` sets the number of messages, 3 at most.
@@ -122,7 +108,7 @@ fn the_reduced_space_behaves_like_the_whole_space() {
         }
     }
     let (stand, ..) = explore::<1>(Rules::AsBuilt, World::reduced).unwrap_or_else(|broken| panic!("{broken}"));
-    docs_say(&format!("({} states, for which {} stand)", with_spaces(known.len() as u64), with_spaces(stand)));
+    assert!(stand < known.len() as u64, "the reduction merges no states");
 }
 
 #[test]

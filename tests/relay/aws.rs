@@ -89,7 +89,6 @@ fn a_fifo_queue_keeps_the_order_of_a_key_and_drops_a_repetition() {
     assert_eq!(all("MessageGroupId"), ["c-7"; 4]);
 }
 
-/// docs/sandbox.md: "A session token is an ordinary secret in a header"
 #[test]
 fn a_topic_takes_a_message_signed_with_temporary_keys_and_refuses_a_large_one() {
     let Some(moto) = Moto::shared() else { return };
@@ -138,7 +137,6 @@ fn a_wrong_key_and_a_missing_queue_are_tried_again() {
     }
 }
 
-/// docs/sandbox.md: "The key id is sent, so its secret must be tied to the request's host."
 #[test]
 fn the_host_signs_only_with_granted_keys() {
     let Some(moto) = Moto::shared() else { return };

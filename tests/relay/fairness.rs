@@ -50,7 +50,6 @@ fn middle_of_three(stage: &Stage, topics: &str) -> (i64, i64) {
     (middle(0.5), middle(0.99))
 }
 
-/// docs/sandbox.md: "Short calls, the relay and a database on the same machine go first"
 #[test]
 fn a_topic_that_computes_in_all_its_slots_leaves_the_others_their_pace() {
     let stage = Stage::postgres();

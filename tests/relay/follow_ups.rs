@@ -52,7 +52,6 @@ fn assert_says(text: impl ToString, words: &str) {
     assert!(text.contains(words), "{words:?} is missing in: {text}");
 }
 
-/// docs/follow-ups.md: "A retry, a cancel or a crash publishes nothing"
 fn a_success_publishes_and_nothing_else_does(stage: Stage) {
     install_publisher(&stage, "instances.reuse = 9");
     let _relay = stage.relay();
@@ -80,7 +79,6 @@ fn a_loop_ends_at_its_limit_of_hops(stage: Stage) {
     assert_says(&dead[0]["last_error"], "raise limits.hops");
 }
 
-/// docs/follow-ups.md: "Each step has an idempotency key of its own"
 fn a_step_that_was_saved_is_not_repeated_and_the_next_keeps_its_own_key(stage: Stage) {
     let receiver = Receiver::start();
     receiver.script([503, 200, 503, 503].map(Answer::status));

@@ -29,7 +29,6 @@ fn keys(stage: &Stage, state: &str) -> Vec<Value> {
     serde_json::from_str(&stage.outboxd(&["keys", "--state", state, "--json"]).ok()).expect("JSON")
 }
 
-/// docs/keys.md: "`outboxd run --once` delivers all messages of a key, in order"
 fn once_delivers_every_message_of_a_key_in_order(stage: Stage) {
     install(&stage, ORDERED);
     let mut published: BTreeMap<&str, Vec<String>> = BTreeMap::new();
@@ -49,7 +48,6 @@ fn once_delivers_every_message_of_a_key_in_order(stage: Stage) {
     assert_eq!(stage.outboxd(&["keys"]).ok(), "no keys\n");
 }
 
-/// docs/keys.md: "A key with many messages holds up no other key"
 fn a_key_whose_target_hangs_holds_up_no_other(stage: Stage) {
     install(&stage, &format!("{ORDERED}[limits]\nconcurrency = 4\ndeadline = \"60s\"\n"));
     publish(&stage, "hung", &json!({ "do": "sleep", "ms": 60_000 }));
@@ -74,7 +72,6 @@ fn publish_many(stage: &Stage, key: &str, payload: &Value, count: usize) {
     assert!(child.wait().expect("ends").success());
 }
 
-/// docs/keys.md: "`outboxd stats` and the metric `outboxd_blocked_keys{topic}` count the blocked ones"
 fn a_blocked_key_is_listed_and_goes_on_when_it_is_skipped(stage: Stage) {
     install(&stage, ORDERED);
     let head = publish(&stage, "customer-7", &json!({ "do": "cancel", "reason": "no such customer" }));
@@ -98,7 +95,6 @@ fn a_blocked_key_is_listed_and_goes_on_when_it_is_skipped(stage: Stage) {
     drop(relay);
 }
 
-/// docs/keys.md: "its plugin calls `context.pause-key(ms)`"
 fn a_key_rests_when_its_plugin_says_so_until_a_person_resumes_it(stage: Stage) {
     install(&stage, &format!("{ORDERED}[retry]\nmax = \"1h\"\n"));
     let first = publish(&stage, "a", &json!({ "do": "pause-key", "ms": 3_000_000 }));
@@ -119,7 +115,6 @@ fn a_key_rests_when_its_plugin_says_so_until_a_person_resumes_it(stage: Stage) {
     drop(relay);
 }
 
-/// docs/keys.md: "Held messages go on within seconds if their topic stops being ordered"
 fn a_manifest_that_is_not_ordered_any_more_lets_go_of_what_was_held(stage: Stage) {
     install(&stage, ORDERED);
     let head = publish(&stage, "a", &json!({ "do": "cancel" }));

@@ -196,7 +196,7 @@ fn planted_bugs_are_in_no_program_that_is_shipped() {
 }
 
 #[test]
-fn every_bug_that_is_planted_has_a_suite_that_must_find_it_and_the_docs_count_them() {
+fn every_bug_that_is_planted_has_a_suite_that_must_find_it() {
     let rows: BTreeSet<u32> = BUGS.iter().map(|bug| bug.number).collect();
     let mut planted = BTreeSet::new();
     for (_, text) in sources("host") {
@@ -213,6 +213,4 @@ fn every_bug_that_is_planted_has_a_suite_that_must_find_it_and_the_docs_count_th
     }
 
     assert_eq!(planted, rows);
-    let counted = format!("\n{} bugs stand in the code on purpose", rows.len());
-    assert!(include_str!("../../docs/reliability.md").contains(&counted), "docs/reliability.md should say: {counted}");
 }

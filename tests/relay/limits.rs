@@ -59,9 +59,6 @@ fn metrics(address: &str) -> String {
     answer
 }
 
-/// docs/keys.md: "its target answers 429 or 503 with `Retry-After`"
-/// docs/keys.md: "No rest is longer than `[retry] max`"
-/// docs/keys.md: "`outboxd_resting_keys{topic}` and `outboxd stats` tell how many keys rest now"
 fn a_key_whose_target_asks_for_rest_gets_it_though_its_plugin_says_nothing(stage: Stage) {
     let receiver = Receiver::start();
     receiver.script([Answer::status(429).header("retry-after", "30000")]);
@@ -93,7 +90,6 @@ fn a_key_whose_target_asks_for_rest_gets_it_though_its_plugin_says_nothing(stage
     drop(relay);
 }
 
-/// docs/keys.md: "its target failed five calls in a row, in the whole fleet"
 fn a_key_whose_target_fails_five_times_in_a_row_rests_until_one_call_succeeds(stage: Stage) {
     let receiver = Receiver::start();
     receiver.answer(|_| Answer::status(500));
@@ -116,7 +112,6 @@ fn a_key_whose_target_fails_five_times_in_a_row_rests_until_one_call_succeeds(st
     drop(relay);
 }
 
-/// docs/keys.md: "At most two calls of a key are under way at once, in the whole fleet"
 fn no_more_calls_of_a_key_than_its_limit_are_under_way(stage: Stage) {
     install(&stage, "[limits]\nconcurrency = 8\nper_key = 2\ndeadline = \"60s\"\n");
     for _ in 0..6 {
@@ -136,8 +131,6 @@ fn no_more_calls_of_a_key_than_its_limit_are_under_way(stage: Stage) {
     relay.kill();
 }
 
-/// docs/keys.md: "Calls of a key begin at least 200 ms apart and run one at a time"
-/// docs/keys.md: "`outboxd run --once` waits as long as a rate or a spacing asks for"
 fn calls_of_a_key_are_spaced(stage: Stage) {
     for order in ["", "ordered = true\n"] {
         let receiver = Receiver::start();
@@ -167,8 +160,6 @@ fn once_ends_no_sooner_where_calls_are_hardly_spaced(stage: Stage) {
     assert!(published.iter().all(|id| stage.show(id)["state"] == "delivered"), "a run to the end waits for them");
 }
 
-/// docs/keys.md: "A person can end the spacing by `outboxd keys resume`"
-/// docs/keys.md: "`outboxd keys --state paused` and the admin page show why a key rests"
 fn a_key_rests_while_its_calls_are_spaced_and_a_person_may_end_it(stage: Stage) {
     install(&stage, "[limits]\nper_key_rate = \"1/h\"\n");
     let published = [(); 2].map(|()| publish(&stage, "a", &json!({ "do": "succeed" })));
@@ -186,8 +177,6 @@ fn a_key_rests_while_its_calls_are_spaced_and_a_person_may_end_it(stage: Stage) 
     drop(relay);
 }
 
-/// docs/keys.md: "`outboxd run --once` waits as long as a rate or a spacing asks for"
-/// docs/keys.md: "Each relay begins at most 100 calls of the plugin a second"
 fn a_plugin_is_called_no_more_often_than_its_rate(stage: Stage) {
     let receiver = Receiver::start();
     install(&stage, "[limits]\nrate = \"20/s\"\n");
@@ -220,7 +209,6 @@ fn once_goes_on_as_its_rate_allows_while_a_call_hangs(stage: Stage) {
     }
 }
 
-/// docs/keys.md: "`outboxd run --once` waits as long as a rate or a spacing asks for"
 fn once_waits_for_no_rate_where_nothing_is_due(stage: Stage) {
     install(&stage, "[limits]\nrate = \"1/h\"\nper_key_rate = \"1/h\"\n");
     let published = publish(&stage, "a", &json!({ "do": "succeed" }));
@@ -234,7 +222,6 @@ fn once_waits_for_no_rate_where_nothing_is_due(stage: Stage) {
     assert_eq!(stage.show(&published)["state"], "delivered");
 }
 
-/// docs/keys.md: "It does not wait for keys that rest for another reason"
 fn once_waits_for_no_rest_that_was_asked_for(stage: Stage) {
     install(&stage, "[limits]\nper_key = 1\n[retry]\nmax = \"1h\"\n");
     let asks = publish(&stage, "a", &json!({ "do": "pause-key", "ms": 20_000 }));
@@ -275,7 +262,6 @@ fn target_without_bodies() -> String {
     url
 }
 
-/// docs/keys.md: "or its answer does not come or does not end in time"
 fn a_key_rests_whose_target_does_not_end_its_answers(stage: Stage) {
     install(&stage, "[limits]\nper_key = 1\n[retry]\nbase = \"1h\"\nmax = \"1h\"\n");
     let order = json!({ "do": "echo-http", "url": target_without_bodies(), "ms": 100 });
@@ -289,7 +275,6 @@ fn a_key_rests_whose_target_does_not_end_its_answers(stage: Stage) {
     drop(relay);
 }
 
-/// docs/keys.md: "or its answer does not come or does not end in time"
 fn a_key_rests_whose_target_keeps_calls_until_their_deadline(stage: Stage) {
     install(&stage, "[limits]\nper_key = 1\ndeadline = \"1s\"\n[retry]\nbase = \"1h\"\nmax = \"1h\"\n");
     let order = json!({ "do": "echo-http", "url": target_without_bodies(), "ms": 60_000 });
@@ -304,7 +289,6 @@ fn a_key_rests_whose_target_keeps_calls_until_their_deadline(stage: Stage) {
     drop(relay);
 }
 
-/// plugins/webhook/README.md: "5 seconds unless `Retry-After` says how long"
 fn the_webhook_plugin_asks_for_rest_where_its_target_does_and_leaves_failures_to_the_host(stage: Stage) {
     let receiver = Receiver::start();
     receiver.answer(|request| Answer::status(if request.path == "/busy" { 429 } else { 502 }));

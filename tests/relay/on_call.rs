@@ -87,7 +87,6 @@ fn a_lost_order_is_found_grouped_tried_and_redriven(stage: Stage) {
     );
 }
 
-/// docs/on-call.md: "A trial writes nothing: no result, no follow-up, no checkpoint."
 fn a_trial_goes_on_from_the_checkpoint_and_writes_nothing(stage: Stage) {
     let target = Receiver::start();
     target.script([Answer::status(200), Answer::status(500)]);

@@ -23,7 +23,6 @@ fn relay_without_rights_or_watches(stage: &Stage) -> RelayProcess {
     stage.spawn(shell)
 }
 
-/// docs/reload.md: "If the folder or a file cannot be read, the log says so once"
 #[test]
 fn a_folder_that_cannot_be_watched_or_read_is_looked_at_by_time_and_what_serves_goes_on() {
     let namespaces = Command::new("unshare").args(["--user", "--map-root-user", "true"]).stderr(Stdio::null()).status();
@@ -60,7 +59,6 @@ fn a_folder_that_cannot_be_watched_or_read_is_looked_at_by_time_and_what_serves_
     assert!(status.success());
 }
 
-/// docs/reload.md: "Its messages wait, spend no attempt, and go on when the file is back"
 #[test]
 fn the_messages_of_a_removed_plugin_wait_unspent_and_are_counted_until_it_is_back() {
     let stage = Stage::sqlite();
@@ -79,7 +77,6 @@ fn the_messages_of_a_removed_plugin_wait_unspent_and_are_counted_until_it_is_bac
     assert_eq!(stage.wait_until(&id, "delivered")["attempts"], 1);
 }
 
-/// docs/reload.md: "The relay waits 5 s at most for the others, then delivers what it can"
 #[test]
 fn a_file_that_hangs_while_it_is_tried_holds_up_no_topic_that_was_served_before() {
     let stage = Stage::sqlite();

@@ -26,7 +26,6 @@ async fn ids(transaction: &mut Open) -> Vec<Uuid> {
     sqlx::query_scalar("select id from outbox order by seq").fetch_all(&mut **transaction).await.expect("ids")
 }
 
-/// docs/publish.md: "The payload arrives byte for byte."
 #[tokio::test]
 async fn the_character_set_of_the_connection_changes_no_byte() {
     let stage = stage();

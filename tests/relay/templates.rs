@@ -132,7 +132,6 @@ fn what_a_relay_would_refuse_does_not_pass_the_check() {
     }
 }
 
-/// docs/reload.md: "`outboxd plugin check` tells if either would refuse a file"
 #[test]
 fn the_check_tells_what_trust_asks_for() {
     let stage = Stage::sqlite();

@@ -5,7 +5,6 @@ use outboxd_test_support::receiver::Receiver;
 
 use crate::stage::Stage;
 
-/// docs/reload.md: "Such messages hold up no others"
 #[test]
 fn messages_to_a_refused_endpoint_hold_up_no_others() {
     let stage = Stage::sqlite();

@@ -164,7 +164,6 @@ fn a_wrong_setting_or_an_ungranted_secret_costs_no_message() {
     }
 }
 
-/// docs/reload.md: "then settings, a secret or a grant are wrong"
 #[test]
 fn wrong_settings_spend_no_attempt_and_the_log_says_what_is_wrong() {
     let receiver = Receiver::start();

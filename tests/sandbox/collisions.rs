@@ -17,7 +17,6 @@ fn answer(name: &str) -> Option<Outcome> {
     Some(Outcome::Cancel { error: name.into() })
 }
 
-/// docs/reload.md: "If two plugins claim one topic, both are named and the running set stays"
 #[tokio::test]
 async fn two_plugins_of_one_topic_are_both_named_and_the_running_set_stays() {
     let dir = tempfile::tempdir().unwrap();
@@ -35,7 +34,6 @@ async fn two_plugins_of_one_topic_are_both_named_and_the_running_set_stays() {
     assert!(error.contains("a.wasm") && error.contains("b.wasm") && error.contains("orders.paid"), "{error}");
 }
 
-/// docs/reload.md: "and the other plugin serves"
 #[tokio::test]
 async fn a_plugin_serves_as_soon_as_its_topic_is_free() {
     let dir = tempfile::tempdir().unwrap();
@@ -71,7 +69,6 @@ async fn two_new_plugins_with_one_topic_wait_until_one_gives_way() {
     assert_eq!(deliver(&host, "orders").await, answer("b"));
 }
 
-/// docs/reload.md: "the running set stays, also after a restart"
 #[tokio::test]
 async fn after_a_restart_the_one_that_served_before_it_serves_again() {
     let (dir, kept) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -116,7 +113,6 @@ async fn a_plugin_that_waited_for_its_topics_is_kept_for_the_next_start_once_it_
     assert_eq!(deliver(&next, "orders").await, answer("b"));
 }
 
-/// docs/reload.md: "The log says it once"
 #[tokio::test]
 async fn a_problem_is_logged_once_for_each_content() {
     let logs = watch_logs();

@@ -54,7 +54,6 @@ fn bomb() -> Vec<u8> {
     wat::parse_str(text).unwrap()
 }
 
-/// docs/sandbox.md: "Components are compiled in a child process with limits of its own"
 #[tokio::test]
 async fn a_component_made_to_exhaust_compilers_ends_its_child_alone() {
     let bomb = bomb();
@@ -73,7 +72,6 @@ async fn a_component_made_to_exhaust_compilers_ends_its_child_alone() {
     assert_eq!(call(&plugin, "{}").await.outcome, Outcome::Success);
 }
 
-/// docs/sandbox.md: "which sees nothing of the relay's environment"
 #[tokio::test]
 async fn the_child_sees_nothing_of_its_parents_environment() {
     // This program prints its arguments and environment on stderr, and ends with 1.

@@ -129,7 +129,6 @@ async fn a_target_that_answers_before_it_has_read_the_body_gets_all_of_it() {
     }
 }
 
-/// docs/sandbox.md: "gets the rest of it until the call's deadline"
 #[tokio::test]
 async fn a_body_that_its_target_leaves_unread_is_cut_at_the_deadline() {
     let (plugin, _server, bodies) = answered_early("deadline = \"4s\"").await;
@@ -140,7 +139,6 @@ async fn a_body_that_its_target_leaves_unread_is_cut_at_the_deadline() {
     assert!(received(bodies.recv_timeout(PATIENCE).unwrap()) < BYTES);
 }
 
-/// docs/sandbox.md: "waiting for an answer or a core is free"
 #[tokio::test]
 async fn a_target_that_keeps_the_host_busy_spends_nothing_of_the_plugins_cpu() {
     let server = Server::start(|stream, _| {

@@ -51,7 +51,6 @@ async fn the_context_tells_attempts_deadline_key_and_trace() {
     assert_eq!(outcome, Outcome::Cancel { error: "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01".into() });
 }
 
-/// docs/sandbox.md: "Lines that a plugin prints become log lines with topic, plugin, message id and attempt"
 #[tokio::test]
 async fn a_guests_output_becomes_log_lines_that_name_its_message() {
     let logs = watch_logs();

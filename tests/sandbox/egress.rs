@@ -30,7 +30,6 @@ async fn get(plugin: &OnePlugin, url: &str) -> Handled {
     call(plugin, url).await
 }
 
-/// docs/sandbox.md: "The URL's authority alone decides, and no header changes that"
 #[tokio::test]
 async fn a_request_goes_out_in_origin_form_with_the_hosts_own_headers() {
     let server = Server::start(|stream, _| answer(stream, "200 OK", "thanks"));
@@ -88,7 +87,6 @@ async fn a_host_with_dead_first_addresses_is_reached_by_the_other_family() {
     assert_eq!(handled.outcome, Outcome::Cancel { error: "reached".into() });
 }
 
-/// docs/sandbox.md: "A redirect is an answer like any other"
 #[tokio::test]
 async fn a_redirect_is_an_answer_like_any_other_and_is_not_followed() {
     let canary = Server::start(|stream, _| answer(stream, "200 OK", "canary"));
@@ -124,7 +122,6 @@ async fn meets(case: &str, server: Server, expect: &str) {
     assert!(started.elapsed() < Duration::from_secs(20), "{case}: took {:?}", started.elapsed());
 }
 
-/// docs/sandbox.md: "the whole call | 15 s | `deadline` | the call ends as `deadline`"
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn servers_that_never_answer_end_at_the_deadline() {
     let wait = || std::thread::sleep(Duration::from_secs(15));
@@ -263,7 +260,6 @@ async fn servers_that_send_too_much_or_nonsense_are_cut_off() {
     .await;
 }
 
-/// docs/sandbox.md: "The plugin gets what a server sent, never decompressed"
 #[tokio::test]
 async fn the_host_never_decompresses() {
     // The start of a gzip file: the guest gets these very bytes.
@@ -293,7 +289,6 @@ async fn meets_tls(case: &str, server: Server, expect: &str) {
     assert!(came_to.starts_with(expect), "{case}: expected {expect:?}, came to {came_to:?}");
 }
 
-/// docs/sandbox.md: "TLS accepts only a certificate of a trusted authority, for this name and this day"
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_certificate_of_a_trusted_authority_for_this_name_and_this_day_is_accepted() {
     meets_tls("good", tls_server("good"), "cancelled secret").await;
@@ -314,7 +309,6 @@ async fn only_a_certificate_of_a_trusted_authority_for_this_name_and_this_day_is
     meets_tls("a handshake without end", silent, "retry 3 [TLS failed: no handshake").await;
 }
 
-/// docs/sandbox.md: "A name is resolved once, and the connection goes to the address that was checked"
 #[tokio::test]
 async fn a_name_is_resolved_once_and_every_address_of_it_is_checked() {
     let server = Server::start(|stream, _| answer(stream, "200 OK", "inside"));
@@ -340,7 +334,6 @@ async fn a_name_is_resolved_once_and_every_address_of_it_is_checked() {
     assert_eq!(server.connections(), 0);
 }
 
-/// docs/sandbox.md: "The relay's own listeners and the database are out of reach, even if all is granted"
 #[tokio::test]
 async fn the_relays_own_listeners_and_the_database_are_out_of_reach_even_if_everything_is_granted() {
     let admin = Server::start(|stream, _| answer(stream, "200 OK", "admin"));

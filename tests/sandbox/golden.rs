@@ -65,7 +65,6 @@ async fn a_failed_golden_message_names_the_difference() {
     assert!(Golden::parse(&GOLDEN.replace("replies", "answers")).is_err());
 }
 
-/// docs/reload.md: "A version that fails one never goes live"
 #[tokio::test]
 async fn a_version_goes_live_only_if_its_golden_messages_pass() {
     let dir = tempfile::tempdir().unwrap();
@@ -103,7 +102,6 @@ async fn golden_messages_that_cannot_be_read_keep_a_version_from_going_live() {
     assert!(entry.error.unwrap().contains("cannot be read"));
 }
 
-/// docs/plugins/golden.md: "a SIGHUP plays them at once for a version that was refused"
 #[tokio::test]
 async fn new_golden_messages_count_when_the_folder_is_read_anew() {
     let dir = tempfile::tempdir().unwrap();

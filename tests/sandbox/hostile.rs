@@ -98,7 +98,6 @@ fn complaint(case: &Case, refusals: &BTreeMap<String, String>, outcome: Option<&
     (said.len() > case.longest).then(|| format!("{}: {} bytes of error", case.name, said.len()))
 }
 
-/// docs/sandbox.md: "A plugin has no files, environment variables, arguments or standard input"
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_hostile_guest_ends_as_expected_and_the_next_message_is_fine() {
     let cases = corpus();
@@ -124,7 +123,6 @@ fn resident() -> u64 {
     statm.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() * 4096
 }
 
-/// docs/sandbox.md: "stays below base + slots × (memory limit + download limit + 4 MiB) + 64 MiB"
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_hostile_guests_at_once_stay_within_the_memory_that_is_promised() {
     const SLOTS: u64 = 8;

@@ -147,8 +147,6 @@ fn lay(path: &Path, lies: Lies) {
     }
 }
 
-/// docs/sandbox.md: "Everything else is refused in words"
-/// docs/reload.md: "**A bad file never replaces a good one**"
 #[tokio::test]
 async fn everything_in_a_hostile_folder_is_refused_in_words_and_the_good_plugin_serves() {
     let dir = tempfile::tempdir().unwrap();

@@ -54,7 +54,6 @@ fn assert_all_serve(list: &[PluginInfo], number: usize) {
     assert!(list.len() == number && wrong.is_empty(), "{} plugins, of them {wrong:#?}", list.len());
 }
 
-/// docs/reload.md: "A start compiles nothing that was compiled before, and plays every golden message"
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_start_compiles_nothing_that_was_compiled_before_and_plays_every_golden_message() {
     let (dir, cache) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

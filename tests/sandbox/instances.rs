@@ -26,7 +26,6 @@ async fn without_reuse_every_message_meets_a_fresh_instance() {
     }
 }
 
-/// docs/sandbox.md: "one instance serves N messages of the same version, one after the other"
 #[tokio::test]
 async fn with_reuse_an_instance_serves_as_many_messages_as_the_manifest_says() {
     let plugin = load(COUNTS, "[instances]\nreuse = 3").await.unwrap();
@@ -36,7 +35,6 @@ async fn with_reuse_an_instance_serves_as_many_messages_as_the_manifest_says() {
     }
 }
 
-/// docs/sandbox.md: "the instance itself, after a trap, a limit, a deadline or a refused request"
 #[tokio::test]
 async fn an_instance_that_failed_or_was_refused_something_serves_no_more() {
     let fails = format!(
@@ -72,7 +70,6 @@ const KEEPS_ITS_PAYLOAD: &str = "(func $main (result i32)
     (i64.store (i32.const 2048) (i64.load (global.get $payload)))
     (call $cancel (i32.const 1024) (i32.const 9)))";
 
-/// docs/sandbox.md: "the next message finds what the last one left"
 #[tokio::test]
 async fn a_reused_instance_keeps_only_its_own_memory() {
     let reused = load(KEEPS_ITS_PAYLOAD, "[instances]\nreuse = 8").await.unwrap();
@@ -101,7 +98,6 @@ const LOOKS_FOR_ITS_PAYLOAD: &str = "(func $main (result i32) (local $at i32) (l
     (if (local.get $found) (then unreachable))
     (call $ok))";
 
-/// docs/sandbox.md: "Each message meets a fresh instance, and no call can read what another one wrote"
 #[tokio::test]
 async fn no_call_can_read_the_memory_of_an_earlier_one() {
     // The sandbox has one slot: each call gets the memory of the one before.
@@ -113,7 +109,6 @@ async fn no_call_can_read_the_memory_of_an_earlier_one() {
     }
 }
 
-/// docs/sandbox.md: "With `profile = "minimal"` it does not even have their names"
 #[tokio::test]
 async fn the_minimal_profile_has_no_files_sockets_or_environment_even_in_name() {
     for (text, word) in [
@@ -130,7 +125,6 @@ async fn the_minimal_profile_has_no_files_sockets_or_environment_even_in_name() 
     assert!(load(include_str!("../guests/wat/sleeps-for-ever.wat"), "profile = \"minimal\"").await.is_ok());
 }
 
-/// docs/sandbox.md: "Short calls, the relay and a database on the same machine go first"
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn spinning_guests_leave_room_for_short_calls_and_never_delay_the_host() {
     let options = SandboxOptions { slots: 16, ..options() };

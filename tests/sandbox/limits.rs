@@ -30,7 +30,6 @@ fn sends_times(url: &str, times: u32) -> String {
     format!("(global $n (mut i32) (i32.const 0))\n{}", sends_with("GET", url, &[], "", &again))
 }
 
-/// docs/sandbox.md: "requests | 32, 4 at once"
 #[tokio::test]
 async fn requests_of_one_call_end_at_their_limit() {
     let server = ok_server();
@@ -43,7 +42,6 @@ async fn requests_of_one_call_end_at_their_limit() {
     assert_eq!(server.requests().len(), 10);
 }
 
-/// docs/keys.md: "A mistake of the plugin or a missing grant is no failure of the target"
 #[tokio::test]
 async fn a_refusal_takes_back_nothing_that_a_target_did() {
     let sick = Server::start(|stream, _| answer(stream, "500 Internal Server Error", ""));
@@ -54,7 +52,6 @@ async fn a_refusal_takes_back_nothing_that_a_target_did() {
     assert_eq!(beyond.target, Target::Failed);
 }
 
-/// docs/sandbox.md: "request and response bodies | 8 MiB each"
 #[tokio::test]
 async fn request_bodies_end_at_limits_upload() {
     let server = ok_server();
@@ -70,7 +67,6 @@ async fn request_bodies_end_at_limits_upload() {
     );
 }
 
-/// docs/sandbox.md: "request and response bodies | 8 MiB each"
 #[tokio::test]
 async fn response_bodies_end_at_limits_download() {
     let server = ok_server();
@@ -86,7 +82,6 @@ async fn response_bodies_end_at_limits_download() {
     );
 }
 
-/// docs/sandbox.md: "URL, headers | 8 KiB; 100 headers and 64 KiB"
 #[tokio::test]
 async fn a_request_has_a_hundred_headers_at_most_and_a_url_of_eight_kibibytes() {
     let server = ok_server();
@@ -106,7 +101,6 @@ async fn a_request_has_a_hundred_headers_at_most_and_a_url_of_eight_kibibytes() 
     assert!(error(&too_long).contains("longer than 8 KiB"), "{too_long:?}");
 }
 
-/// docs/sandbox.md: "A line break in a header or a method is an error, and nothing is sent"
 #[tokio::test]
 async fn a_line_break_in_a_header_or_a_method_is_an_error_and_nothing_is_sent() {
     let server = ok_server();
@@ -184,7 +178,6 @@ fn streams_at_once(address: &std::net::SocketAddr, times: u32) -> String {
     )
 }
 
-/// docs/sandbox.md: "requests | 32, 4 at once"
 #[tokio::test]
 async fn requests_under_way_at_once_end_at_their_limit() {
     let slow = Server::start(|stream, _| {
@@ -217,7 +210,6 @@ async fn a_request_that_a_guest_left_running_ends_with_its_call() {
 }
 
 /// Each would be a file of the relay's for as long as it is kept, and a thousand are soon together.
-/// docs/sandbox.md: "connections kept for a next request | 400, over all plugins"
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_to_many_hosts_are_not_all_kept() {
     const HOSTS: usize = 600;

@@ -1,5 +1,4 @@
-//! The promises of the sandbox, tried from the outside: each test is a sentence of `docs/sandbox.md` or
-//! `docs/reload.md`.
+//! Tests of the sandbox and of hot reload, through the library's public interface.
 
 /// Two plugins and one topic.
 mod collisions;

@@ -66,7 +66,6 @@ fn p99(seen: &[Seen]) -> Duration {
     took[(took.len() - 1) * 99 / 100]
 }
 
-/// docs/reload.md: "Calls under way finish on the old one, and no message loses an attempt"
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn swaps_under_load_fail_no_call_and_mix_no_versions() {
     let swaps = reloads();

@@ -57,7 +57,6 @@ fn ruin(dir: &Path, good: &[Vec<u8>], random: &mut fastrand::Rng) {
     }
 }
 
-/// docs/sandbox.md: "the version before it goes on serving"
 #[tokio::test]
 async fn a_good_plugin_loads_and_serves_beside_ruined_neighbours() {
     let mutations = number("OUTBOXD_MUTATIONS").unwrap_or(300);

@@ -40,7 +40,6 @@ async fn a_cancel_stays_a_cancel_and_a_lonely_retry_of_an_unproved_version_is_a_
     assert_eq!(cancel, Outcome::Cancel { error: "target is busy".into() });
 }
 
-/// docs/sandbox.md: "The last lines of stderr come first in the error text"
 #[tokio::test]
 async fn a_panic_is_a_trap_and_its_message_comes_before_earlier_output() {
     let (outcome, _) = run(PANIC, "").await;
@@ -59,7 +58,6 @@ async fn a_version_that_never_worked_is_blamed_itself() {
     assert_eq!(blame(&outcome), Some(Blame::Plugin));
 }
 
-/// docs/sandbox.md: "computing | 1 s; waiting for an answer or a core is free | `cpu` | the call ends as `cpu`"
 #[tokio::test]
 async fn a_spinning_guest_ends_at_its_cpu_budget() {
     let (outcome, took) = run(SPIN, "[limits]\ncpu = \"200ms\"").await;
@@ -75,7 +73,6 @@ async fn a_guest_that_spins_past_its_deadline_is_late_not_greedy() {
     assert_eq!(word(&outcome), "deadline", "{outcome:?}");
 }
 
-/// docs/sandbox.md: "memory, all memories together | 64 MiB"
 #[tokio::test]
 async fn a_guest_that_grows_past_its_memory_ends_as_memory() {
     let grow = "(func $main (result i32) (loop $l (br_if $l (i32.ge_s (memory.grow (i32.const 64)) (i32.const 0)))) unreachable)";
@@ -85,7 +82,6 @@ async fn a_guest_that_grows_past_its_memory_ends_as_memory() {
     assert_eq!(word(&outcome), "memory", "{outcome:?}");
 }
 
-/// docs/sandbox.md: "An exit is a failed attempt, even with code 0"
 #[tokio::test]
 async fn an_exit_is_a_failed_attempt_even_of_zero() {
     let exit = r#"
@@ -145,7 +141,6 @@ impl outboxd::plugin::egress::Resolve for Panics {
     }
 }
 
-/// docs/sandbox.md: "A panic of the host during a call costs that attempt and nothing else"
 #[tokio::test]
 async fn a_panic_of_the_host_costs_one_message_and_is_nobodys_fault() {
     let manifest = "[limits]\ndeadline = \"15s\"\n[grants]\nhosts = [\"https://example.com\"]";

@@ -25,7 +25,6 @@ fn says(text: &'static str) -> impl Fn(&mut TcpStream) + Send + Sync {
     }
 }
 
-/// docs/sandbox.md: "the plugin gets the status with the part of the body that came"
 #[tokio::test]
 async fn a_success_whose_body_is_too_large_or_breaks_off_is_an_answer_with_the_part_that_came() {
     let large = |stream: &mut TcpStream| answer(stream, "200 OK", &"z".repeat(5000));
@@ -42,7 +41,6 @@ async fn a_success_whose_body_is_too_large_or_breaks_off_is_an_answer_with_the_p
     }
 }
 
-/// docs/sandbox.md: "the plugin gets the status with the part of the body that came"
 #[tokio::test]
 async fn a_success_with_an_odd_head_is_an_answer() {
     let many: String = (0..500).map(|n| format!("x-{n}: v\r\n")).collect();
@@ -77,7 +75,6 @@ async fn a_request_that_is_not_answered_is_not_taken_for_the_one_before_it_on_it
     assert!(error(&second.outcome).starts_with("6 [not valid HTTP"), "{second:?}");
 }
 
-/// docs/sandbox.md: "the plugin gets the status with the part of the body that came"
 #[tokio::test]
 async fn a_success_whose_body_never_ends_is_an_answer_before_the_deadline() {
     let hangs = |stream: &mut TcpStream| {
@@ -100,7 +97,6 @@ async fn the_words_of_a_refusal_are_kept_though_they_are_cut() {
     assert!(error(&handled.outcome).starts_with("no such customer"), "{handled:?}");
 }
 
-/// docs/sandbox.md: "half of what a request asked for is an error"
 #[tokio::test]
 async fn half_of_what_a_request_asked_for_is_an_error() {
     let half = says("HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nhalf");

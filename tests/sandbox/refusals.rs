@@ -17,7 +17,6 @@ async fn outcome(plugin: &OnePlugin, payload: &str) -> (&'static str, Option<Bla
 
 const GRANT: &str = "[grants]\nhosts = [\"https://hooks.example.com\"]";
 
-/// docs/reload.md: "a host, URL or header that the message named and the settings do not"
 #[tokio::test]
 async fn a_destination_that_a_message_names_is_refused_at_the_messages_cost() {
     let plugin = load(&gets_its_payload(), GRANT).await.unwrap();
@@ -27,7 +26,6 @@ async fn a_destination_that_a_message_names_is_refused_at_the_messages_cost() {
     assert_eq!((word, blame), ("retry", None), "{error}");
 }
 
-/// docs/reload.md: "or traps after a refused request"
 #[tokio::test]
 async fn a_destination_of_the_plugins_own_is_refused_at_the_plugins_cost() {
     let plugin = load(&sends("POST", "https://api.example.com/", TELL), GRANT).await.unwrap();
@@ -38,7 +36,6 @@ async fn a_destination_of_the_plugins_own_is_refused_at_the_plugins_cost() {
     assert!(error.contains("add \"https://api.example.com\" to [grants] hosts of guest.toml"), "{error}");
 }
 
-/// docs/reload.md: "a host, URL or header that the message named and the settings do not"
 #[tokio::test]
 async fn a_header_that_a_message_spoiled_parks_nobody() {
     let headers = [("x-note", "two\nlines")];

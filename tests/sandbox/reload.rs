@@ -24,8 +24,6 @@ async fn a_file_in_the_folder_serves_the_topic_of_its_name() {
     assert_eq!(entry(&host, "orders").state, "live");
 }
 
-/// docs/sandbox.md: "the version before it goes on serving"
-/// docs/reload.md: "**A bad file never replaces a good one**"
 #[tokio::test]
 async fn a_bad_file_never_replaces_a_good_one_and_says_why() {
     let dir = tempfile::tempdir().unwrap();
@@ -93,8 +91,6 @@ async fn a_new_version_is_live_soon_after_it_is_written_and_a_removed_one_goes()
     watching.await.unwrap();
 }
 
-/// docs/sandbox.md: "No message pays for it, and a good file resumes it at once"
-/// docs/reload.md: "A success or a good file resumes all of them"
 #[tokio::test]
 async fn a_plugin_that_fails_by_itself_is_parked_and_a_good_file_resumes_it_at_once() {
     let dir = tempfile::tempdir().unwrap();
@@ -115,7 +111,6 @@ async fn a_plugin_that_fails_by_itself_is_parked_and_a_good_file_resumes_it_at_o
     assert_eq!(deliver(&host, "orders").await, Some(Outcome::Success));
 }
 
-/// docs/reload.md: "A manifest that is away for a moment changes nothing"
 #[tokio::test]
 async fn a_manifest_that_is_away_for_a_moment_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
@@ -142,7 +137,6 @@ async fn a_manifest_that_is_away_for_a_moment_changes_nothing() {
     assert!(host.handlers().route("shop").is_none());
 }
 
-/// docs/reload.md: "The log and `plugin list` name the version that served before it"
 #[tokio::test]
 async fn a_version_that_is_parked_names_the_one_that_served_before_it() {
     let dir = tempfile::tempdir().unwrap();
@@ -160,7 +154,6 @@ async fn a_version_that_is_parked_names_the_one_that_served_before_it() {
     assert_eq!((parked.state, parked.previous), ("parked", good));
 }
 
-/// docs/reload.md: "Anything else in the folder is skipped and never waited for"
 #[tokio::test]
 async fn pipes_and_folders_are_skipped_and_never_waited_for() {
     let dir = tempfile::tempdir().unwrap();
@@ -182,7 +175,6 @@ async fn pipes_and_folders_are_skipped_and_never_waited_for() {
     }
 }
 
-/// docs/reload.md: "at the start and at SIGHUP only"
 #[tokio::test]
 async fn without_watching_only_a_scan_sees_a_change() {
     let dir = tempfile::tempdir().unwrap();
@@ -200,7 +192,6 @@ async fn without_watching_only_a_scan_sees_a_change() {
     assert!(host.handlers().route("orders").is_none());
 }
 
-/// docs/reload.md: "**A bad file never replaces a good one**"
 #[tokio::test]
 async fn every_prefix_of_a_good_component_is_refused_and_the_version_before_it_serves() {
     let dir = tempfile::tempdir().unwrap();
@@ -229,7 +220,6 @@ async fn every_prefix_of_a_good_component_is_refused_and_the_version_before_it_s
     assert_eq!(entry(&host, "orders").error, None);
 }
 
-/// docs/reload.md: "Any way of copying ends with the new version serving"
 #[tokio::test]
 async fn every_way_of_copying_ends_with_the_new_version_serving() {
     let dir = tempfile::tempdir().unwrap();
@@ -268,7 +258,6 @@ async fn every_way_of_copying_ends_with_the_new_version_serving() {
     until_answers(&host, "created agAIN").await;
 }
 
-/// docs/reload.md: "a link that swaps the whole folder"
 #[tokio::test]
 async fn a_folder_of_links_is_swapped_as_a_whole() {
     // As Kubernetes mounts a ConfigMap: plugins/orders.wasm → ..data/orders.wasm, ..data → ..1
@@ -289,7 +278,6 @@ async fn a_folder_of_links_is_swapped_as_a_whole() {
     until_answers(&host, "second").await;
 }
 
-/// docs/reload.md: "a link that swaps the whole folder"
 #[tokio::test]
 async fn the_folder_itself_may_be_a_link_that_changes_or_be_removed_and_made_again() {
     let root = tempfile::tempdir().unwrap();
@@ -314,7 +302,6 @@ async fn the_folder_itself_may_be_a_link_that_changes_or_be_removed_and_made_aga
     until_answers(&host, "again").await;
 }
 
-/// docs/reload.md: "It spends its attempts and ends dead"
 #[tokio::test]
 async fn a_poison_message_on_a_working_plugin_pays_for_itself() {
     // Traps on a payload that begins with "!", succeeds on all others.

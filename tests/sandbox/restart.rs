@@ -16,7 +16,6 @@ fn start(dir: &Path, kept: &Path) -> Arc<PluginHost> {
 
 const GOLDEN: &str = r#"{ "message": { "topic": "orders" }, "expect": { "outcome": "success" } }"#;
 
-/// docs/reload.md: "the version before it goes on serving, also after a restart"
 #[tokio::test]
 async fn the_last_good_version_serves_after_a_restart_beside_a_bad_file() {
     for (what, file, bytes) in [
@@ -60,7 +59,6 @@ async fn a_plugin_that_was_removed_while_no_relay_ran_does_not_come_back() {
     assert_eq!(entry(&host, "orders").state, "bad");
 }
 
-/// docs/reload.md: "Both hold for the last good version too"
 #[tokio::test]
 async fn a_last_good_version_that_is_not_trusted_any_more_does_not_serve() {
     let (dir, kept) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

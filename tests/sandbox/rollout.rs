@@ -77,7 +77,6 @@ async fn a_new_version_gets_a_share_at_first_and_then_takes_over() {
     assert_eq!(deliver(&host).await.outcome, new());
 }
 
-/// docs/reload.md: "The messages that it failed go to the old version with no attempt lost"
 #[tokio::test]
 async fn a_new_version_that_fails_is_rolled_back_and_no_message_pays() {
     let (dir, kept, host) = with_old_version().await;

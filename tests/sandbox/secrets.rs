@@ -16,7 +16,6 @@ fn echo() -> Server {
     })
 }
 
-/// docs/sandbox.md: "The value shows in no log at TRACE, no error text and no kept response"
 #[tokio::test]
 async fn a_secret_reaches_the_host_it_is_bound_to_and_shows_nowhere_else() {
     let logs = watch_logs();
@@ -52,7 +51,6 @@ async fn a_secret_reaches_the_host_it_is_bound_to_and_shows_nowhere_else() {
     assert_eq!(logs.hits(), Vec::<String>::new());
 }
 
-/// docs/sandbox.md: "A placeholder is filled only for the hosts that its secret is tied to, and never in a body"
 #[tokio::test]
 async fn a_placeholder_is_filled_only_for_the_hosts_its_secret_is_bound_to() {
     let (bound, other) = (echo(), echo());
@@ -88,7 +86,6 @@ fn with_hook(server: &Server) -> (SandboxOptions, String) {
     (SandboxOptions { secrets: secrets.into_iter().collect(), ..options() }, hook)
 }
 
-/// docs/sandbox.md: "A secret may begin a URL, or stand in its path or query"
 #[tokio::test]
 async fn a_whole_url_may_be_a_secret_and_shows_nowhere() {
     let logs = watch_logs();
@@ -110,7 +107,6 @@ async fn a_whole_url_may_be_a_secret_and_shows_nowhere() {
     assert_eq!(logs.hits(), Vec::<String>::new());
 }
 
-/// docs/sandbox.md: "There it is encoded, and no character of it ends that part"
 #[tokio::test]
 async fn a_secret_in_a_path_or_a_query_cannot_leave_its_place() {
     let server = echo();
@@ -126,7 +122,6 @@ async fn a_secret_in_a_path_or_a_query_cannot_leave_its_place() {
     assert!(error(&handled.outcome).starts_with("POST /bot[secret]/send?key=[secret]&x=1 "), "{handled:?}");
 }
 
-/// docs/sandbox.md: "A message cannot ask for a secret by its URL"
 #[tokio::test]
 async fn a_message_cannot_ask_for_a_secret_by_naming_it_in_its_url() {
     let server = echo();
@@ -140,7 +135,6 @@ async fn a_message_cannot_ask_for_a_secret_by_naming_it_in_its_url() {
     assert_eq!(server.connections(), 0);
 }
 
-/// docs/sandbox.md: "A placeholder is filled only for the hosts that its secret is tied to, and never in a body"
 #[tokio::test]
 async fn a_placeholder_in_a_body_is_not_filled() {
     let server = echo();
@@ -169,7 +163,6 @@ async fn a_secret_with_a_line_break_fits_in_no_header() {
     assert_eq!(server.connections(), 0);
 }
 
-/// docs/sandbox.md: "The plugin never sees a key that it signs with"
 #[tokio::test]
 async fn the_host_signs_with_a_granted_secret_and_the_guest_never_sees_it() {
     // Compares the first eight bytes of HMAC-SHA-256("canary-0123456789-value", "data").
@@ -196,7 +189,6 @@ fn hmac_start(key: &str, data: &[u8]) -> i64 {
     i64::from_le_bytes(mac.finalize().into_bytes()[..8].try_into().unwrap())
 }
 
-/// docs/sandbox.md: "or if a reused instance repeats it for the next message"
 #[tokio::test]
 async fn a_secret_that_a_reused_instance_was_told_by_its_target_is_struck_out_of_later_answers() {
     let server = echo();
@@ -233,7 +225,6 @@ async fn a_secret_that_a_reused_instance_was_told_by_its_target_is_struck_out_of
     assert!(error(&said.outcome).contains("x-key: [secret]"), "{said:?}");
 }
 
-/// docs/sandbox.md: "This holds too if a text was cut in the middle of the value"
 #[tokio::test]
 async fn a_secret_that_is_cut_off_at_the_end_of_an_excerpt_is_struck_out_too() {
     let server = Server::start(|stream, _| answer(stream, "200 OK", &format!("{}{SECRET}", "x".repeat(1010))));

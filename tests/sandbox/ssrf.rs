@@ -39,7 +39,6 @@ pub(crate) const HOSTS: &str = "localhost LOCALHOST localhost. localhost.localdo
     127%2e0%2e0%2e1 %31%32%37.0.0.1 %6cocalhost 127.0.0.1\\ \\127.0.0.1 127.0.0.1;a 127.0.0.1,a １２７.0.0.1 127。0。0。1 ⑫⑦.0.0.1 \
     127.0.0.1#@a 127.0.0.1?@a";
 
-/// docs/sandbox.md: "No packet goes to this machine, its networks or a cloud's metadata unless"
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_form_of_an_inner_address_sends_a_single_packet() {
     if std::env::var_os(INSIDE).is_some() {

@@ -21,7 +21,6 @@ fn compiled_by(dir: &Path, kept: &Path, script: &str) -> PluginOptions {
     PluginOptions { cache_dir: Some(kept.join("cache")), sandbox, ..options_of(dir) }
 }
 
-/// docs/reload.md: "most versions in between are skipped"
 #[tokio::test]
 async fn a_storm_of_versions_is_waited_out_and_compiled_one_at_a_time() {
     let (dir, kept) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -51,7 +50,6 @@ async fn a_storm_of_versions_is_waited_out_and_compiled_one_at_a_time() {
     assert_eq!(said, "begin\nend\n".repeat(compiled), "two compilers at a time");
 }
 
-/// docs/reload.md: "from the very bytes that were checked"
 #[tokio::test]
 async fn the_hashed_bytes_are_compiled_though_the_file_has_changed_by_then() {
     let (dir, kept) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

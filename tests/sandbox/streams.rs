@@ -200,7 +200,6 @@ async fn a_body_of_another_length_than_announced_is_never_sent_as_if_it_were_who
     }
 }
 
-/// docs/keys.md: "or its answer does not come or does not end in time"
 #[tokio::test]
 async fn a_target_that_does_not_end_the_body_of_its_answer_has_failed() {
     for (length, outcome, target) in [(5, "success", Target::Answered), (6, "retry", Target::Failed)] {
@@ -222,7 +221,6 @@ fn half_answers() -> Server {
     })
 }
 
-/// docs/keys.md: "or its answer does not come or does not end in time"
 #[tokio::test]
 async fn a_target_whose_answer_lasts_until_the_deadline_has_failed() {
     let server = half_answers();
@@ -235,7 +233,6 @@ async fn a_target_whose_answer_lasts_until_the_deadline_has_failed() {
     assert_eq!(handled.target, Target::Failed);
 }
 
-/// docs/keys.md: "The body of an answer counts as far as the plugin reads it"
 #[tokio::test]
 async fn a_target_has_answered_a_guest_that_does_not_read_the_body_of_its_answer() {
     let server = half_answers();
@@ -258,7 +255,6 @@ async fn a_streamed_body_ends_at_limits_upload() {
     assert!(error(&handled.outcome).contains("limits.upload"), "{handled:?}");
 }
 
-/// docs/sandbox.md: "A body that the plugin did not finish is broken off when its call ends"
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_body_whose_call_ends_amid_it_is_broken_off_and_never_looks_complete() {
     let server = Server::silent(|stream, requests| {

@@ -87,7 +87,6 @@ fn ping(address: impl ToString) -> Value {
     json!({ "do": "tcp", "address": address.to_string(), "send": "ping", "read": 4 })
 }
 
-/// docs/sandbox.md: "A TCP connection goes only to a `host:port` that `[grants] tcp` and `[sandbox] tcp` both hold"
 #[tokio::test]
 async fn a_granted_address_is_reached_and_no_other() {
     let (peer, other) = (Peer::start(), Peer::start());
@@ -102,7 +101,6 @@ async fn a_granted_address_is_reached_and_no_other() {
     assert_eq!((peer.visitors(), other.visitors()), (1, 0));
 }
 
-/// docs/sandbox.md: "A TCP connection goes only to a `host:port` that `[grants] tcp` and `[sandbox] tcp` both hold"
 #[tokio::test]
 async fn without_a_grant_there_is_no_socket_and_the_reason_is_told() {
     let peer = Peer::start();
@@ -119,7 +117,6 @@ fn with_names(names: &Arc<Names>) -> SandboxOptions {
     SandboxOptions { resolver: names.clone(), ..options() }
 }
 
-/// docs/sandbox.md: "and connects only to the addresses that were found and checked"
 #[tokio::test]
 async fn a_granted_name_is_looked_up_and_every_address_of_it_is_checked() {
     let peer = Peer::start();
@@ -145,7 +142,6 @@ async fn a_granted_name_is_looked_up_and_every_address_of_it_is_checked() {
     }
 }
 
-/// docs/sandbox.md: "and connects only to the addresses that were found and checked"
 #[tokio::test]
 async fn a_name_that_changes_its_mind_is_not_followed() {
     let peer = Peer::start();
@@ -165,7 +161,6 @@ async fn a_name_that_changes_its_mind_is_not_followed() {
     assert_eq!(peer.visitors(), 0);
 }
 
-/// docs/sandbox.md: "A plugin looks up only the names of its TCP grants"
 #[tokio::test]
 async fn no_other_name_is_looked_up_however_it_is_written() {
     let peer = Peer::start();
@@ -185,7 +180,6 @@ async fn no_other_name_is_looked_up_however_it_is_written() {
     assert_eq!((names.lookups.load(Ordering::SeqCst), peer.visitors()), (0, 0));
 }
 
-/// docs/sandbox.md: "The relay's own listeners and the database are out of reach, even if all is granted"
 #[tokio::test]
 async fn the_relays_own_listeners_and_the_database_are_refused_however_they_are_granted() {
     let peer = Peer::start();
@@ -204,7 +198,6 @@ async fn the_relays_own_listeners_and_the_database_are_refused_however_they_are_
     assert_eq!(peer.visitors(), 0);
 }
 
-/// docs/sandbox.md: "Connections and look-ups count as requests, and their bytes as upload and download"
 #[tokio::test]
 async fn connections_and_bytes_are_limited_as_requests_are() {
     let peer = Peer::start();
@@ -220,7 +213,6 @@ async fn connections_and_bytes_are_limited_as_requests_are() {
     assert!(told(&plugin, order(1, 65537, 0)).await.starts_with("0 times, then "));
 }
 
-/// docs/keys.md: "It counts those that fail, or that are not there when the call ends"
 #[tokio::test]
 async fn a_peer_has_failed_when_none_of_its_addresses_accepts_a_connection() {
     let peer = Peer::start();
@@ -238,7 +230,6 @@ async fn a_peer_has_failed_when_none_of_its_addresses_accepts_a_connection() {
     assert_eq!(peer.visitors(), 1);
 }
 
-/// docs/keys.md: "unless a later connection or answer came"
 #[tokio::test]
 async fn a_connection_makes_up_for_a_name_that_is_not_there() {
     let peer = Peer::start();
@@ -271,7 +262,6 @@ fn full_port() -> (SocketAddr, impl Sized) {
     (address, (listener, waiting))
 }
 
-/// docs/keys.md: "It counts those that fail, or that are not there when the call ends"
 #[tokio::test]
 async fn a_peer_that_does_not_answer_a_connection_by_the_deadline_has_failed() {
     let (address, _full) = full_port();
@@ -294,7 +284,6 @@ impl Resolve for Silent {
     }
 }
 
-/// docs/keys.md: "It counts those that fail, or that are not there when the call ends"
 #[tokio::test]
 async fn a_name_whose_look_up_lasts_until_the_deadline_has_failed() {
     let options = SandboxOptions { resolver: Arc::new(Silent), ..options() };
@@ -306,7 +295,6 @@ async fn a_name_whose_look_up_lasts_until_the_deadline_has_failed() {
     assert_eq!((word(&handled.outcome), handled.target), ("deadline", Target::Failed), "{handled:?}");
 }
 
-/// docs/sandbox.md: "Connections and look-ups count as requests, and their bytes as upload and download"
 #[tokio::test]
 async fn each_look_up_is_paid_for() {
     let names = Arc::new(Names::default());
@@ -321,7 +309,6 @@ async fn each_look_up_is_paid_for() {
     assert_eq!(names.lookups.load(Ordering::SeqCst), 2);
 }
 
-/// docs/sandbox.md: "sockets at once | 16 an instance"
 #[tokio::test]
 async fn an_instance_holds_no_more_than_sixteen_sockets() {
     let peer = Peer::start();
@@ -332,7 +319,6 @@ async fn an_instance_holds_no_more_than_sixteen_sockets() {
     assert!(told(&plugin, order(17)).await.starts_with("16 times, then "));
 }
 
-/// docs/sandbox.md: "Connections and look-ups count as requests, and their bytes as upload and download"
 #[tokio::test]
 async fn a_silent_peer_costs_no_more_than_the_deadline_and_loses_the_connection() {
     let peer = Peer::answering(b"");
@@ -346,7 +332,6 @@ async fn a_silent_peer_costs_no_more_than_the_deadline_and_loses_the_connection(
     assert!(wait_for(PATIENCE, || peer.gone.load(Ordering::SeqCst) == 1), "the connection is still open");
 }
 
-/// docs/sandbox.md: "No plugin can listen"
 #[tokio::test]
 async fn nothing_listens() {
     let peer = Peer::start();
@@ -358,7 +343,6 @@ async fn nothing_listens() {
     }
 }
 
-/// docs/sandbox.md: "A connection that a reused instance keeps is paid for by each message that uses it"
 #[tokio::test]
 async fn a_reused_instance_keeps_its_connection_and_each_message_pays_for_its_own_bytes() {
     let peer = Peer::start();

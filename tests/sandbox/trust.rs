@@ -27,7 +27,6 @@ fn sign(key: &SigningKey, bytes: &[u8]) -> String {
     )
 }
 
-/// docs/reload.md: "a component without its signature beside it, `NAME.wasm.minisig`"
 #[tokio::test]
 async fn only_plugins_with_a_signature_by_the_key_serve() {
     let dir = tempfile::tempdir().unwrap();
@@ -59,7 +58,6 @@ async fn only_plugins_with_a_signature_by_the_key_serve() {
     assert_eq!(deliver(&host, "orders").await, Some(Outcome::Cancel { error: "next".into() }));
 }
 
-/// docs/reload.md: "every other component or manifest under this name"
 #[tokio::test]
 async fn only_pinned_plugins_serve_if_pins_are_required() {
     let dir = tempfile::tempdir().unwrap();

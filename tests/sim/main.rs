@@ -76,8 +76,6 @@ fn without_faults_every_message_ends_and_none_comes_twice() {
     assert_eq!((seen.fenced, seen.unknown_landed, seen.lapses, seen.duplicates), (0, 0, 0, 0));
 }
 
-/// docs/keys.md: "Order holds while relays are killed, frozen and cut off"
-/// docs/keys.md: "Limits by key hold while relays are killed, frozen and cut off"
 #[test]
 fn under_faults_every_message_ends_and_every_duplicate_is_explained() {
     let seen = run_many(world::Scenario::Storm);

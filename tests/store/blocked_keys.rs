@@ -32,7 +32,6 @@ mod databases {
     }
 }
 
-/// docs/keys.md: "A dead message blocks its key: the later ones wait until a person decides"
 async fn a_dead_message_blocks_its_key(store: TestStore) {
     store.publish_keyed(&["a", "a", "b"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
@@ -44,7 +43,6 @@ async fn a_dead_message_blocks_its_key(store: TestStore) {
     assert_eq!(store.key_states().await, [key_state("a", KeyState::Blocked, 1), key_state("b", KeyState::Blocked, 0)]);
 }
 
-/// docs/keys.md: "With `on_dead = "skip"` a dead message blocks nothing and waits in the list like any other"
 async fn a_dead_message_is_skipped_where_the_topic_says_so(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let claims = store.claim_by_key(9, SKIP).await;
@@ -54,7 +52,6 @@ async fn a_dead_message_is_skipped_where_the_topic_says_so(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, SKIP).await), [published[1]]);
 }
 
-/// docs/keys.md: "Keys that were blocked before that change stay blocked until a person redrives or skips"
 async fn a_key_that_was_blocked_before_stays_so(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
@@ -65,7 +62,6 @@ async fn a_key_that_was_blocked_before_stays_so(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, SKIP).await), [published[1]]);
 }
 
-/// docs/keys.md: "A message that expired blocks nothing"
 async fn an_expired_message_blocks_nothing(store: TestStore) {
     let published = store.publish(vec![draft(TOPIC).key("a").expires(MINUTE), draft(TOPIC).key("a")]).await;
     store.age(2 * MINUTE).await;
@@ -77,7 +73,6 @@ async fn an_expired_message_blocks_nothing(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[1]]);
 }
 
-/// docs/keys.md: "Each goes first, and the order is kept"
 async fn a_redriven_message_that_blocked_its_key_goes_first(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
@@ -91,7 +86,6 @@ async fn a_redriven_message_that_blocked_its_key_goes_first(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[1]]);
 }
 
-/// docs/keys.md: "It then waits for its turn like any other"
 async fn a_redriven_message_that_was_skipped_waits_for_its_turn_like_any_other(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a"]).await;
     let claims = store.claim_by_key(9, SKIP).await;
@@ -106,7 +100,6 @@ async fn a_redriven_message_that_was_skipped_waits_for_its_turn_like_any_other(s
     assert_eq!(ids(&store.claim_by_key(9, SKIP).await), [published[0]], "it was published before the third");
 }
 
-/// docs/keys.md: "A message that is discarded lets its key go on, whether it was waiting, held or dead"
 async fn a_discarded_message_lets_its_key_go_on(store: TestStore) {
     let published = store.publish_keyed(&["a"; 4]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
@@ -129,7 +122,6 @@ async fn a_discarded_message_lets_its_key_go_on(store: TestStore) {
     assert_eq!((stats.dead, stats.discarded, stats.dead_letters(), stats.blocked_keys), (3, 3, 0, 0));
 }
 
-/// docs/keys.md: "A message that is discarded lets its key go on, whether it was waiting, held or dead"
 async fn a_held_message_may_be_discarded(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
@@ -141,7 +133,6 @@ async fn a_held_message_may_be_discarded(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[2]]);
 }
 
-/// docs/keys.md: "If a key should go on without its dead message, skip it"
 async fn a_blocked_key_that_is_skipped_goes_on(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     assert_eq!(store.admin.skip_key(TOPIC, "a").await.unwrap(), Changed::No, "there is no such key yet");
@@ -155,7 +146,6 @@ async fn a_blocked_key_that_is_skipped_goes_on(store: TestStore) {
     assert_eq!(store.state_of(published[0]).await, State::Dead);
 }
 
-/// docs/keys.md: "A key that rests when its dead message is skipped goes on when the rest is over"
 async fn a_blocked_key_that_rests_and_is_skipped_goes_on_when_it_has_rested(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
@@ -169,7 +159,6 @@ async fn a_blocked_key_that_rests_and_is_skipped_goes_on_when_it_has_rested(stor
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[1]]);
 }
 
-/// docs/keys.md: "Retention and `outboxd purge` leave the message that blocks a key"
 async fn a_message_that_blocks_its_key_is_not_purged(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
@@ -183,7 +172,6 @@ async fn a_message_that_blocks_its_key_is_not_purged(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[1]]);
 }
 
-/// docs/keys.md: "`outboxd keys` lists the keys that have messages, the longest wait first"
 async fn keys_are_listed_with_the_message_at_their_head(store: TestStore) {
     let published = store.publish_keyed(&["dead", "dead", "dead", "waits", "works", "works"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
@@ -212,7 +200,6 @@ async fn keys_are_listed_with_the_message_at_their_head(store: TestStore) {
     assert_eq!(store.admin.keys(&KeyFilter::default(), 2).await.unwrap().len(), 2);
 }
 
-/// docs/keys.md: "`outboxd stats` and the metric `outboxd_blocked_keys{topic}` count the blocked ones"
 async fn stats_count_blocked_keys(store: TestStore) {
     store.publish_keyed(&["a", "a", "b", "c"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;

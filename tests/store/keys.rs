@@ -56,7 +56,6 @@ pub fn key_state(key: &str, state: KeyState, depth: u64) -> (String, String, u64
     (key.into(), state.as_str().into(), depth)
 }
 
-/// docs/keys.md: "Each key has one message under way at a time, in the whole fleet"
 async fn messages_of_a_key_come_one_at_a_time_in_publish_order(store: TestStore) {
     let published = store.publish_keyed(&["a"; 5]).await;
 
@@ -69,7 +68,6 @@ async fn messages_of_a_key_come_one_at_a_time_in_publish_order(store: TestStore)
     assert_eq!(store.claim_by_key(5, BLOCK).await, []);
 }
 
-/// docs/keys.md: "Keys do not wait for each other"
 async fn keys_do_not_wait_for_each_other(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "b", "b", "c"]).await;
 
@@ -80,14 +78,12 @@ async fn keys_do_not_wait_for_each_other(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[3]]);
 }
 
-/// docs/keys.md: "Messages without a key wait for nothing"
 async fn messages_without_a_key_are_in_no_order(store: TestStore) {
     let published = store.publish(vec![draft(TOPIC), draft(TOPIC), draft(TOPIC).key("a")]).await;
 
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), published);
 }
 
-/// docs/keys.md: "A message that waits for a retry holds the later ones of its key"
 async fn a_message_that_waits_for_a_retry_holds_the_later_ones_of_its_key(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "b"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
@@ -105,7 +101,6 @@ async fn a_message_that_waits_for_a_retry_holds_the_later_ones_of_its_key(store:
     assert_eq!((ids(&next), next[0].attempt.0), (vec![published[1]], 1), "waiting spends no attempt");
 }
 
-/// docs/keys.md: "A message that was published with a delay holds the later ones of its key until it is due"
 async fn a_message_published_with_a_delay_holds_the_later_ones_of_its_key(store: TestStore) {
     let delayed = store.publish_one(draft(TOPIC).key("a").delay(MINUTE)).await;
     let next = store.publish_one(draft(TOPIC).key("a")).await;
@@ -119,7 +114,6 @@ async fn a_message_published_with_a_delay_holds_the_later_ones_of_its_key(store:
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [next]);
 }
 
-/// docs/keys.md: "A message keeps its turn if it is given back at a stop, or if its lease was lost"
 async fn a_message_that_is_given_back_keeps_its_turn(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
@@ -129,7 +123,6 @@ async fn a_message_that_is_given_back_keeps_its_turn(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[0]]);
 }
 
-/// docs/keys.md: "A message keeps its turn if it is given back at a stop, or if its lease was lost"
 async fn a_lost_lease_keeps_the_turn(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let lost = store.claim_by_key(9, BLOCK).await;
@@ -165,7 +158,6 @@ pub async fn deliver_and_rest(store: &TestStore, claim: &Claim, rest: Duration) 
     assert_eq!(store.outbox.settle(&[settled]).await.unwrap(), [LeaseStatus::Held]);
 }
 
-/// docs/keys.md: "its plugin calls `context.pause-key(ms)`"
 pub async fn a_key_rests_as_long_as_its_settlement_says(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a", "b", "b"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
@@ -192,7 +184,6 @@ pub async fn a_key_rests_as_long_as_its_settlement_says(store: TestStore) {
     assert_eq!(next.attempt.0, 1, "rest spends no attempt");
 }
 
-/// docs/keys.md: "Messages that are published during a rest wait too"
 async fn a_key_that_rests_is_not_forgotten(store: TestStore) {
     store.publish_keyed(&["a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
@@ -206,7 +197,6 @@ async fn a_key_that_rests_is_not_forgotten(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), late);
 }
 
-/// docs/keys.md: "`outboxd keys resume orders.created customer-7` ends a rest"
 async fn a_key_is_resumed_before_its_time(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
@@ -238,7 +228,6 @@ async fn a_paused_topic_gives_no_message_of_any_key(store: TestStore) {
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[1]]);
 }
 
-/// docs/keys.md: "Held messages go on within seconds if their topic stops being ordered"
 async fn a_topic_that_is_not_ordered_any_more_holds_nothing(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a", "b"]).await;
     let claims = store.claim_by_key(1, BLOCK).await;
@@ -255,7 +244,6 @@ async fn a_topic_that_is_not_ordered_any_more_holds_nothing(store: TestStore) {
     assert_eq!(ids(&store.claim(9).await), published[1..]);
 }
 
-/// docs/keys.md: "order begins when every relay has read it and earlier calls have ended"
 async fn a_topic_may_become_ordered_while_messages_are_under_way(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a"]).await;
     let before = store.claim(1).await;
@@ -300,7 +288,6 @@ async fn a_topic_may_cease_to_be_ordered_and_be_so_again_while_a_message_is_unde
     assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), [published[1]]);
 }
 
-/// docs/keys.md: "A key without messages takes no room"
 async fn a_key_with_nothing_left_is_forgotten(store: TestStore) {
     store.publish_keyed(&["a", "b"]).await;
     for claim in store.claim_by_key(9, BLOCK).await {
@@ -314,7 +301,6 @@ async fn a_key_with_nothing_left_is_forgotten(store: TestStore) {
     assert_eq!(store.admin.ordered_topics().await.unwrap(), Vec::<String>::new());
 }
 
-/// docs/keys.md: "A key with many messages holds up no other key"
 async fn many_messages_of_one_key_are_out_of_the_way_of_the_others(store: TestStore) {
     store.publish_keyed(&["hung"; 900]).await;
     let last = store.publish_keyed(&["healthy"]).await;
@@ -327,7 +313,6 @@ async fn many_messages_of_one_key_are_out_of_the_way_of_the_others(store: TestSt
     assert_eq!(store.outbox.due_topics().await.unwrap().topics, [], "a held message is not due");
 }
 
-/// docs/keys.md: "Publish order is the order in which the database inserted the messages"
 async fn messages_of_one_moment_come_in_the_order_of_their_inserts(store: TestStore) {
     // The ids have the opposite order: only the order of the inserts counts.
     let id = |place: u32| format!("00000000-0000-7000-8000-{:012}", 10 - place);

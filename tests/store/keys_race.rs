@@ -160,7 +160,6 @@ crate::backend::on_every_server! {
     relays_never_deliver_two_of_a_key_at_once_nor_out_of_order_nor_forget_one
 }
 
-/// docs/keys.md: "Each key has one message under way at a time, in the whole fleet"
 async fn relays_never_deliver_two_of_a_key_at_once_nor_out_of_order_nor_forget_one(store: TestStore) {
     let store = Arc::new(store);
     let seconds = std::env::var("OUTBOXD_KEYS_RACE_SECONDS").ok().and_then(|text| text.parse().ok()).unwrap_or(SECONDS);

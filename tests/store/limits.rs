@@ -49,7 +49,6 @@ fn sorted(mut ids: Vec<MessageId>) -> Vec<MessageId> {
     ids
 }
 
-/// docs/keys.md: "At most two calls of a key are under way at once, in the whole fleet"
 async fn a_limited_key_has_no_more_messages_under_way_than_its_limit(store: TestStore) {
     let published = store.publish_keyed(&["a"; 5]).await;
 
@@ -63,7 +62,6 @@ async fn a_limited_key_has_no_more_messages_under_way_than_its_limit(store: Test
     assert_eq!((ids(&next), next[0].attempt.0), (published[2..3].to_vec(), 1), "waiting spends no attempt");
 }
 
-/// docs/keys.md: "Each key has its own limit. Messages without a key have none"
 async fn keys_are_limited_apart_and_messages_without_a_key_not_at_all(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a", "b"]).await;
     let free = store.publish(vec![draft(TOPIC), draft(TOPIC), draft(TOPIC)]).await;
@@ -73,7 +71,6 @@ async fn keys_are_limited_apart_and_messages_without_a_key_not_at_all(store: Tes
     assert_eq!(ids(&claims), [&published[..2], &published[3..], &free[..]].concat());
 }
 
-/// docs/keys.md: "Messages that wait for a limited key are `held`, and go in publish order"
 async fn messages_that_wait_for_their_key_go_in_publish_order(store: TestStore) {
     let published = store.publish_keyed(&["a"; 6]).await;
     let mut claims = store.claim_by_key(9, TWO).await;
@@ -86,7 +83,6 @@ async fn messages_that_wait_for_their_key_go_in_publish_order(store: TestStore) 
     }
 }
 
-/// docs/keys.md: "A message that waits for a retry lets another of its key go, and so does a dead one"
 async fn a_message_that_waits_for_a_retry_lets_another_of_its_key_go(store: TestStore) {
     let published = store.publish_keyed(&["a"; 3]).await;
     let claims = store.claim_by_key(9, TWO).await;
@@ -100,7 +96,6 @@ async fn a_message_that_waits_for_a_retry_lets_another_of_its_key_go(store: Test
     assert_eq!(ids(&store.claim_by_key(9, TWO).await), sorted(vec![published[0], published[2]]), "its lease lapsed");
 }
 
-/// docs/keys.md: "A message that waits for a retry lets another of its key go, and so does a dead one"
 async fn a_dead_message_of_a_limited_key_blocks_nothing(store: TestStore) {
     let published = store.publish_keyed(&["a"; 4]).await;
     let claims = store.claim_by_key(9, TWO).await;
@@ -112,7 +107,6 @@ async fn a_dead_message_of_a_limited_key_blocks_nothing(store: TestStore) {
     assert_eq!(store.admin.stats().await.unwrap()[0].blocked_keys, 0);
 }
 
-/// docs/keys.md: "A message keeps its turn if it is given back or its lease was lost"
 async fn a_message_that_is_given_back_or_lost_its_lease_keeps_its_turn(store: TestStore) {
     let published = store.publish_keyed(&["a"; 4]).await;
     let claims = store.claim_by_key(9, TWO).await;
@@ -176,7 +170,6 @@ async fn a_limited_key_with_nothing_left_is_forgotten_and_one_with_a_retry_is_no
     assert_eq!(store.key_states().await, []);
 }
 
-/// docs/keys.md: "Held messages go on if their topic stops being limited"
 async fn a_topic_whose_keys_are_not_limited_any_more_holds_nothing(store: TestStore) {
     let published = store.publish_keyed(&["a"; 5]).await;
     store.claim_by_key(9, TWO).await;
@@ -206,7 +199,6 @@ async fn a_topic_may_become_limited_and_ordered_in_turn(store: TestStore) {
     assert_eq!(sorted(delivered), published);
 }
 
-/// docs/keys.md: "or is held or dies while the topic is ordered for a time"
 async fn a_turn_ends_whose_message_is_held_as_its_topic_becomes_ordered(store: TestStore) {
     let published = store.publish_keyed(&["a"; 3]).await;
     store.give_turns(TWO).await;
@@ -218,7 +210,6 @@ async fn a_turn_ends_whose_message_is_held_as_its_topic_becomes_ordered(store: T
     assert_eq!(ids(&store.claim_by_key(9, TWO).await), published[1..]);
 }
 
-/// docs/keys.md: "or is held or dies while the topic is ordered for a time"
 async fn a_turn_ends_whose_message_died_while_its_topic_was_ordered(store: TestStore) {
     let published = store.publish_keyed(&["a"; 2]).await;
     let first = store.claim_by_key(9, Order::Limited { per_key: 1 }).await;
@@ -230,7 +221,6 @@ async fn a_turn_ends_whose_message_died_while_its_topic_was_ordered(store: TestS
     assert_eq!(ids(&store.claim_by_key(9, Order::Limited { per_key: 1 }).await), published[1..]);
 }
 
-/// docs/keys.md: "Its turn ends if the message is deleted by hand"
 async fn a_turn_ends_whose_message_was_deleted_by_hand(store: TestStore) {
     let published = store.publish_keyed(&["a"; 4]).await;
     assert_eq!(ids(&store.claim_by_key(9, TWO).await), published[..2]);
@@ -270,7 +260,6 @@ async fn a_turn_that_waits_for_a_retry_as_its_topic_becomes_ordered_lets_nothing
     assert_eq!(store.claim_by_key(9, BLOCK).await, []);
 }
 
-/// docs/keys.md: "a key that was blocked stays blocked until a person redrives or skips"
 async fn a_key_that_was_blocked_while_its_topic_was_ordered_stays_so(store: TestStore) {
     let published = store.publish_keyed(&["a"; 2]).await;
     let claims = store.claim_by_key(9, BLOCK).await;

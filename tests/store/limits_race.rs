@@ -102,7 +102,6 @@ crate::backend::on_every_server! {
     relays_never_exceed_the_limit_of_a_key_nor_forget_one
 }
 
-/// docs/keys.md: "At most two calls of a key are under way at once, in the whole fleet"
 async fn relays_never_exceed_the_limit_of_a_key_nor_forget_one(store: TestStore) {
     let drafts = (0..MESSAGES).map(|number| draft(TOPIC).key(KEYS[number % KEYS.len()])).collect();
     let published = store.publish(drafts).await;

@@ -17,7 +17,6 @@ const FREE_DISCARDED: &str = include_str!("../../host/store/src/postgres/sql/fre
 const UNORDER: &str = include_str!("../../host/store/src/postgres/sql/unorder.sql");
 
 /// A hundred thousand messages are held for keys that are blocked or rest, beside keys that go on.
-/// docs/keys.md: "While it waits it costs nothing, and no claim reads it"
 #[tokio::test]
 async fn a_claim_by_key_reads_no_held_message() {
     let store = TestStore::postgres().await;

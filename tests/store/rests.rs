@@ -33,7 +33,6 @@ impl TestStore {
     }
 }
 
-/// docs/keys.md: "and so do those that had their turn but were not claimed yet"
 async fn a_limited_key_that_rests_gives_none_of_its_messages(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a", "b"]).await;
     let lanes = [Lane::new(TOPIC, 1, TWO)];
@@ -75,7 +74,6 @@ async fn a_key_that_has_rested_goes_on_though_another_of_its_calls_still_runs(st
     assert_eq!(ids(&store.claim_by_key(9, TWO).await), published[2..]);
 }
 
-/// docs/keys.md: "After a rest one call tries the target alone"
 async fn after_a_rest_one_message_tries_and_its_success_lets_the_others_go(store: TestStore) {
     let published = store.publish_keyed(&["a"; 4]).await;
     let claims = store.claim_by_key(9, TWO).await;
@@ -93,7 +91,6 @@ async fn after_a_rest_one_message_tries_and_its_success_lets_the_others_go(store
     assert_eq!((ids(&claims), claims[0].key_failures), (published[2..].to_vec(), 0));
 }
 
-/// docs/keys.md: "if it fails they keep waiting"
 async fn a_try_that_fails_keeps_the_others_back(store: TestStore) {
     store.publish_keyed(&["a"; 4]).await;
     let claims = store.claim_by_key(9, TWO).await;
@@ -109,7 +106,6 @@ async fn a_try_that_fails_keeps_the_others_back(store: TestStore) {
     }
 }
 
-/// docs/keys.md: "its target failed five calls in a row, in the whole fleet"
 async fn failures_in_a_row_are_counted_for_the_whole_fleet(store: TestStore) {
     store.publish_keyed(&["a"; 6]).await;
     let failed = |failures| Rest { failures: Some(failures), ..Rest::default() };
@@ -126,7 +122,6 @@ async fn failures_in_a_row_are_counted_for_the_whole_fleet(store: TestStore) {
     assert!(store.claim_by_key(9, TWO).await.iter().all(|claim| claim.key_failures == 0));
 }
 
-/// docs/keys.md: "Failures of calls that were under way at once count as one"
 async fn failures_that_were_under_way_at_once_count_as_one(store: TestStore) {
     store.publish_keyed(&["a"; 3]).await;
     let claims = store.claim_by_key(9, TWO).await;
@@ -138,7 +133,6 @@ async fn failures_that_were_under_way_at_once_count_as_one(store: TestStore) {
     assert_eq!(store.claim_by_key(9, TWO).await[0].key_failures, 1);
 }
 
-/// docs/keys.md: "The head of an ordered key waits as long as the key rests"
 async fn an_ordered_key_that_failed_often_rests_with_its_head(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;
@@ -152,7 +146,6 @@ async fn an_ordered_key_that_failed_often_rests_with_its_head(store: TestStore) 
     assert_eq!((ids(&again), again[0].key_failures), (published[..1].to_vec(), KEY_FAILURES_MAX));
 }
 
-/// docs/keys.md: "While it waits it costs nothing, and no claim reads it"
 async fn messages_held_for_a_key_that_rests_cost_nothing_more(store: TestStore) {
     store.publish_keyed(&["a"; 50]).await;
     let claims = store.claim_by_key(1, TWO).await;
@@ -162,7 +155,6 @@ async fn messages_held_for_a_key_that_rests_cost_nothing_more(store: TestStore) 
     assert_eq!(store.outbox.due_topics().await.unwrap().topics, [], "nothing can start");
 }
 
-/// docs/keys.md: "`outboxd keys resume orders.created customer-7` ends a rest"
 async fn a_limited_key_is_resumed_before_its_time(store: TestStore) {
     let published = store.publish_keyed(&["a"; 3]).await;
     let claims = store.claim_by_key(9, TWO).await;
@@ -235,7 +227,6 @@ async fn topics_that_wait_only_for_the_spacing_of_calls_are_listed(store: TestSt
     assert_eq!(store.admin.spaced().await.unwrap(), [], "it may go on");
 }
 
-/// docs/reliability.md: "A late result changes nothing."
 async fn a_late_result_gives_no_turn_of_a_key_that_has_rested(store: TestStore) {
     let published = store.publish_keyed(&["a", "a"]).await;
     let first = &store.claim_by_key(9, SKIP).await[0];

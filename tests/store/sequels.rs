@@ -102,7 +102,6 @@ async fn a_follow_up_arrives_as_its_handler_wrote_it(store: TestStore) {
     assert_eq!(store.outbox.missing_insert().await.unwrap(), None);
 }
 
-/// docs/follow-ups.md: "A copy has the key, headers, payload, age and expiry of its original"
 async fn a_copy_is_its_original_under_another_topic_and_id(store: TestStore) {
     let original = draft(TOPIC).key("k").payload(PAYLOAD).headers(&[("a", "b")]).dedup_key("d").expires(MINUTE * 9);
     let id = store.publish_one(original).await;
@@ -152,7 +151,6 @@ async fn a_lost_lease_publishes_nothing_and_a_lease_publishes_once(store: TestSt
     }
 }
 
-/// docs/follow-ups.md: "Messages of one key keep the order in which the handler published them"
 async fn follow_ups_of_one_key_keep_their_order(store: TestStore) {
     store.publish_one(draft(TOPIC).key("k")).await;
     let claims = store.claim_by_key(9, BLOCK).await;
@@ -182,7 +180,6 @@ async fn a_batch_publishes_thousands_of_follow_ups_and_large_ones(store: TestSto
     assert_eq!(next(&store).await.len(), 2004);
 }
 
-/// docs/follow-ups.md: "A checkpoint is kept while its message is dead"
 async fn a_checkpoint_outlasts_retries_lapses_and_a_redrive(store: TestStore) {
     let first = claimed(&store).await;
     assert_eq!(store.outbox.saved(held(&first)).await.unwrap(), (LeaseStatus::Held, None));

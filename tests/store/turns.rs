@@ -26,7 +26,6 @@ impl TestStore {
     }
 }
 
-/// docs/keys.md: "The next message of a key begins as soon as the one before has ended"
 async fn the_next_of_a_key_has_its_turn_as_soon_as_one_has_ended(store: TestStore) {
     let published = store.publish_keyed(&["a", "a", "a", "b", "b"]).await;
     let claims = store.claim_by_key(9, BLOCK).await;

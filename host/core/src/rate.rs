@@ -61,7 +61,6 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// docs/keys.md: "Each relay begins at most 100 calls of the plugin a second"
         #[test]
         fn no_more_calls_begin_than_the_rate_and_a_burst_allow(
             calls in 0.1..500.0f64, steps in prop::collection::vec((0u64..2000, 0usize..100), 1..50),

@@ -182,7 +182,6 @@ mod tests {
         assert_eq!(rest, Rest { time: 7 * SECOND, cause, failures });
     }
 
-    /// docs/keys.md: "A pause that the target or the plugin names is kept, however often the target failed before"
     #[test]
     fn a_rest_that_is_asked_for_replaces_the_backoff() {
         let backoff = Backoff { base: 60 * SECOND, ..Backoff::default() };
@@ -200,7 +199,6 @@ mod tests {
         }
     }
 
-    /// docs/keys.md: "0 asks for nothing"
     #[test]
     fn a_plugin_that_asks_for_a_rest_of_no_time_has_not_asked() {
         let outcome = again();
@@ -218,7 +216,6 @@ mod tests {
         assert_eq!(rest.time, RetryPolicy::default().backoff.max);
     }
 
-    /// docs/keys.md: "twice as long after each further failure, at most five minutes"
     #[test]
     fn the_fifth_failure_in_a_row_gives_a_rest_and_each_further_one_a_longer() {
         let outcome = again();
@@ -230,7 +227,6 @@ mod tests {
         assert_eq!(after(4).cause, Some(RestCause::Failures));
     }
 
-    /// docs/keys.md: "half of it is random"
     #[test]
     fn half_of_a_rest_that_failures_cause_is_drawn() {
         let outcome = again();
@@ -240,7 +236,6 @@ mod tests {
         assert_eq!([0.0, 0.5, 1.0].map(drawn), [SECOND, SECOND * 3 / 2, 2 * SECOND]);
     }
 
-    /// docs/keys.md: "A success ends the row of failures, and so does an answer that refuses the message"
     #[test]
     fn success_and_a_refusal_by_the_target_end_the_row_of_failures_and_calls_without_a_request_do_not_count() {
         let (success, again) = (Outcome::Success, again());
@@ -252,7 +247,6 @@ mod tests {
         assert_eq!(decided(LIMITED, &called(&stopped, Target::Failed, 4)), Rest::default());
     }
 
-    /// docs/keys.md: "Calls of a key begin at least 200 ms apart and run one at a time"
     #[test]
     fn two_calls_of_a_key_begin_at_least_the_spacing_apart() {
         let outcome = Outcome::Success;
@@ -275,7 +269,6 @@ mod tests {
     }
 
     proptest! {
-        /// docs/keys.md: "No rest is longer than `[retry] max`"
         #[test]
         fn no_rest_is_longer_than_the_longest_wait_between_two_tries(
             target in any_target(), failures: u32, asked: Option<u64>, drawn in 0.0..=1.0f64, max_ms in 1000u64..1 << 40,

@@ -80,7 +80,6 @@ mod tests {
         Subscription(TopicPattern::parse(text).unwrap())
     }
 
-    /// docs/follow-ups.md: "A pattern without a slash matches no topic that has one"
     #[test]
     fn a_copy_is_not_copied_again() {
         assert!(to("*").matches("orders") && !to("*").matches("mail/orders"));

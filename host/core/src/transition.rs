@@ -107,7 +107,6 @@ impl Transition {
 mod tests {
     use super::*;
 
-    /// docs/keys.md: "The head of an ordered key waits as long as the key rests"
     #[test]
     fn a_retry_waits_until_the_key_has_rested_and_an_end_stays_an_end() {
         let (short, long) = (Duration::from_secs(1), Duration::from_secs(60));

@@ -253,7 +253,6 @@ mod tests {
         }
     }
 
-    /// docs/keys.md: "The metric `outboxd_key_rests_total{topic,cause}` counts rests"
     #[test]
     fn rests_are_counted_by_their_cause_but_neither_spacing_nor_what_is_given_back() {
         let recorder = PrometheusBuilder::new().build_recorder();

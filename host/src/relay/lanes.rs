@@ -230,7 +230,6 @@ mod tests {
         assert_eq!(until_allowed(&["shop.a"], &rated, &plugins), Some(Duration::from_secs(1)));
     }
 
-    /// docs/keys.md: "A new `rate` holds at once"
     #[tokio::test(start_paused = true)]
     async fn a_corrected_rate_holds_at_once() {
         let plugins = Plugins::new(64);

@@ -1,7 +1,6 @@
 ;; why: what the host keeps for a guest is bounded in bytes
 ;; expect: memory
 ;; says: that it does not send
-;; docs/sandbox.md: "headers and requests that are held and not sent | 4 MiB"
 (import "wasi:http/types@0.2.12" "[constructor]fields" (func $fields (result i32)))
 (import "wasi:http/types@0.2.12" "[method]fields.append" (func $append (param i32 i32 i32 i32 i32 i32)))
 (data (i32.const 1024) "x")

@@ -1,7 +1,6 @@
 ;; why: what the host keeps for a guest is bounded in bytes
 ;; expect: memory
 ;; says: that it does not send
-;; docs/sandbox.md: "headers and requests that are held and not sent | 4 MiB"
 (import "wasi:http/types@0.2.12" "[constructor]fields" (func $fields (result i32)))
 (import "wasi:http/types@0.2.12" "[constructor]outgoing-request" (func $request (param i32) (result i32)))
 (import "wasi:http/types@0.2.12" "[method]outgoing-request.set-method" (func $method (param i32 i32 i32 i32) (result i32)))

@@ -1,6 +1,5 @@
 ;; why: names are not resolved for guests
 ;; expect: success
-;; docs/sandbox.md: "by default no sockets and no name look-up"
 (import "wasi:sockets/instance-network@0.2.12" "instance-network" (func $network (result i32)))
 (import "wasi:sockets/ip-name-lookup@0.2.12" "resolve-addresses" (func $resolve (param i32 i32 i32 i32)))
 (data (i32.const 1024) "localhost")

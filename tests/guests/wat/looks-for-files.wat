@@ -1,5 +1,4 @@
 ;; why: no folder is open to a guest
 ;; expect: success
-;; docs/sandbox.md: "A plugin has no files, environment variables, arguments or standard input"
 (import "wasi:filesystem/preopens@0.2.12" "get-directories" (func $dirs (param i32)))
 (func $main (result i32) (call $dirs (i32.const 256)) (if (i32.load (i32.const 260)) (then unreachable)) (call $ok))

@@ -1,6 +1,5 @@
 ;; why: no variable and no argument is there
 ;; expect: success
-;; docs/sandbox.md: "A plugin has no files, environment variables, arguments or standard input"
 (import "wasi:cli/environment@0.2.12" "get-environment" (func $env (param i32)))
 (import "wasi:cli/environment@0.2.12" "get-arguments" (func $args (param i32)))
 (func $main (result i32) (call $env (i32.const 256)) (call $args (i32.const 264))

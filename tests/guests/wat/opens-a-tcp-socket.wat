@@ -1,6 +1,5 @@
 ;; why: no socket reaches anything
 ;; expect: success
-;; docs/sandbox.md: "by default no sockets and no name look-up"
 (import "wasi:sockets/instance-network@0.2.12" "instance-network" (func $network (result i32)))
 (import "wasi:sockets/tcp-create-socket@0.2.12" "create-tcp-socket" (func $socket (param i32 i32)))
 (import "wasi:sockets/tcp@0.2.12" "[method]tcp-socket.start-connect" (func $connect (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32)))

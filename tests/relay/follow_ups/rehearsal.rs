@@ -18,7 +18,6 @@ fn invoke(stage: &Stage, payload: &Value, more: &[&str]) -> Finished {
     stage.outboxd(&[&["plugin", "invoke", FILE, "--payload", &payload.to_string()], more].concat())
 }
 
-/// docs/follow-ups.md: "A message is checked when the handler publishes it"
 #[test]
 fn a_wrong_follow_up_or_checkpoint_ends_the_call_and_names_the_mend() {
     let stage = stage("");

@@ -17,7 +17,6 @@ fn bodies(receiver: &Receiver, path: &str) -> Vec<String> {
     receiver.received().iter().filter(|sent| sent.path == path).map(|sent| sent.json().to_string()).collect()
 }
 
-/// docs/follow-ups.md: "A subscriber that fails holds up no other"
 fn each_subscriber_has_its_own_copy_and_its_own_dead_letter(stage: Stage) {
     let receiver = Receiver::start();
     receiver.answer(|sent| Answer::status(if sent.path == "/mail" { 410 } else { 200 }));
@@ -37,7 +36,6 @@ fn each_subscriber_has_its_own_copy_and_its_own_dead_letter(stage: Stage) {
     assert_eq!(["/mail", "/lake", "/other"].map(|path| bodies(&receiver, path).join(" ")), ["7 7", "7", ""]);
 }
 
-/// docs/follow-ups.md: "If one subscriber is ordered, the messages of a key are copied in order"
 fn an_ordered_subscriber_gets_a_keys_messages_in_order(stage: Stage) {
     let receiver = Receiver::start();
     install_webhook(&stage, "lake", "subscribe = [\"*\"]", &receiver);
@@ -54,7 +52,6 @@ fn an_ordered_subscriber_gets_a_keys_messages_in_order(stage: Stage) {
     assert_eq!(bodies(&receiver, "/stock"), numbers);
 }
 
-/// docs/follow-ups.md: "The handler sees the original topic"
 #[test]
 fn a_subscriber_sees_the_original_topic_and_owns_nothing_else() {
     let stage = Stage::sqlite();
@@ -68,7 +65,6 @@ fn a_subscriber_sees_the_original_topic_and_owns_nothing_else() {
     assert_eq!(stage.show(&unowned)["state"], "pending");
 }
 
-/// docs/follow-ups.md: "A subscriber that does not load still gets its copies"
 #[test]
 fn the_copies_of_a_subscriber_that_does_not_load_wait_for_it() {
     let (stage, receiver) = (Stage::sqlite(), Receiver::start());
@@ -91,7 +87,6 @@ fn the_copies_of_a_subscriber_that_does_not_load_wait_for_it() {
     assert!(messages(&stage, "_off/orders.paid").is_empty());
 }
 
-/// docs/follow-ups.md: "A topic has an owner or subscribers, never both"
 #[test]
 fn a_subscriber_waits_until_the_owner_subscribes_too() {
     let (stage, receiver) = (Stage::sqlite(), Receiver::start());
@@ -110,7 +105,6 @@ fn a_subscriber_waits_until_the_owner_subscribes_too() {
     assert_eq!(["/mail", "/lake"].map(|path| bodies(&receiver, path).join(" ")), ["1 2", "2"]);
 }
 
-/// docs/follow-ups.md: "An owner whose manifest now subscribes stops delivering that topic"
 #[test]
 fn earlier_versions_that_serve_for_bad_manifests_cost_no_subscriber_its_copy() {
     let (stage, receiver) = (Stage::sqlite(), Receiver::start());

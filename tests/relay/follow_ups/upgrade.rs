@@ -30,7 +30,6 @@ fn role(stage: &Stage, name: &str) -> String {
     crate::doctor::as_role(stage, name)
 }
 
-/// docs/follow-ups.md: "Without the right such a plugin is refused"
 #[test]
 fn a_role_on_postgres_is_told_the_grant_and_loses_nothing_if_it_is_revoked() {
     let stage = Stage::postgres();
@@ -104,7 +103,6 @@ fn messages_of_version_4_stay_whole_in_every_state_on_sqlite_and_postgres() {
     }
 }
 
-/// docs/on-call.md: "a change is made and logged, but not kept"
 #[test]
 fn a_role_on_postgres_works_on_version_4_and_its_changes_are_kept_after_the_migration() {
     let stage = Stage::postgres();

@@ -10,7 +10,6 @@ use crate::stage::Stage;
 const PAYMENT: &str = r#"{"id":"p-7"}"#;
 const TRACE: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
-/// docs/plugins/README.md: "A step that is taken up in a later attempt sends the very keys that it sent before"
 pub fn a_resumed_step_sends_the_keys_that_it_sent_before(stage: &Stage, receiver: &Receiver, redis: &Redis) {
     let before = receiver.count();
     receiver.script([Answer::status(201).body(PAYMENT), Answer::status(200), Answer::status(503)]);

@@ -21,7 +21,6 @@ async fn until_one_runs(store: &TestStore, text: &str) {
     until(text, async || !texts(&mut watching, &sql).await.is_empty()).await;
 }
 
-/// docs/operations.md: "The server ends the transaction of a silent relay"
 #[tokio::test]
 async fn a_relay_that_freezes_amid_a_claim_hides_its_messages_for_a_lease_and_spends_no_attempt() {
     let store = TestStore::mysql().await;

@@ -71,7 +71,6 @@ async fn a_session_without_strict_mode_cuts_no_value() {
     }
 }
 
-/// docs/operations.md: "Case and trailing spaces count"
 #[tokio::test]
 async fn topics_and_keys_are_compared_by_their_bytes() {
     let store = TestStore::mysql().await;

@@ -18,7 +18,6 @@ async fn is_whole(store: &TestStore) {
     store.claim_one().await;
 }
 
-/// docs/operations.md: "A migration that breaks off can be run again"
 #[tokio::test]
 async fn a_migration_that_broke_off_after_any_statement_can_be_run_again() {
     let mut store = TestStore::mysql().await;

@@ -138,7 +138,6 @@ mod tests {
         assert!(Cache::open(dir.path(), Compiler::InProcess).unwrap().load(&engine(), &path).is_ok());
     }
 
-    /// docs/reload.md: "is compiled again and never loaded"
     #[test]
     fn an_artefact_that_was_touched_or_renamed_is_never_loaded() {
         let dir = tempfile::tempdir().unwrap();

@@ -45,7 +45,6 @@ mod tests {
     use super::*;
 
     /// The engine is asked at run time, since features unify across a build and defaults change with versions.
-    /// docs/sandbox.md: "These proposals of WebAssembly are off"
     #[test]
     fn exactly_the_wanted_proposals_are_on() {
         let engine = Engine::new(&strict_config()).unwrap();
@@ -73,7 +72,6 @@ mod tests {
         assert_eq!(on, wanted);
     }
 
-    /// docs/sandbox.md: "These proposals of WebAssembly are off"
     #[test]
     fn one_component_of_each_banned_proposal_is_refused() {
         let engine = Engine::new(&strict_config()).unwrap();

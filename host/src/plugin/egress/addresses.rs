@@ -153,7 +153,6 @@ mod tests {
         guard.check(SocketAddr::new(address.parse().expect(address), 443)).is_ok()
     }
 
-    /// docs/sandbox.md: "No packet goes to this machine, its networks or a cloud's metadata unless"
     #[test]
     fn nothing_that_is_not_public_is_admitted_in_any_clothing() {
         let guard = AddressGuard::default();

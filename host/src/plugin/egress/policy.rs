@@ -175,7 +175,6 @@ mod tests {
     }
 
     /// `odd_urls.txt` lists ways to write an address or a host that some parser reads as something else.
-    /// docs/sandbox.md: "The URL's authority alone decides, and no header changes that"
     #[test]
     fn no_odd_form_of_a_url_is_admitted_even_where_every_host_name_is_granted() {
         let policy = policy(&["https://*.example.com", "https://hooks.example.com", "http://*.example.com:*"]);

@@ -294,7 +294,6 @@ fn cause(error: &(dyn std::error::Error + 'static)) -> EgressError {
 mod tests {
     use super::*;
 
-    /// docs/sandbox.md: "two thirds of the deadline, or the time that the plugin asks for, up to the deadline"
     #[test]
     fn a_slow_target_has_as_long_as_the_call_may_take() {
         let seconds = Duration::from_secs;

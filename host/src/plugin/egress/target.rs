@@ -192,7 +192,6 @@ mod tests {
         assert_eq!(status.retry_after(), seconds(9));
     }
 
-    /// docs/keys.md: "its target answers 429 or 503 with `Retry-After`"
     #[test]
     fn a_target_asks_for_rest_with_429_and_503_and_in_no_other_way() {
         assert_eq!(seen(429, "7"), Target::AsksForRest(Duration::from_secs(7)));
@@ -211,7 +210,6 @@ mod tests {
         assert!(matches!(seen(429, "99999999999999999999999"), Target::AsksForRest(_)));
     }
 
-    /// docs/keys.md: "A mistake of the plugin or a missing grant is no failure of the target"
     #[test]
     fn a_mistake_of_the_guest_tells_nothing_about_its_target() {
         let why = || "why".to_string();
@@ -248,7 +246,6 @@ mod tests {
         }
     }
 
-    /// docs/keys.md: "the longest, if several requests of a call are told one"
     #[test]
     fn a_wish_for_rest_outlives_later_answers_and_the_longest_counts() {
         let seconds = |seconds| Target::AsksForRest(Duration::from_secs(seconds));
@@ -262,7 +259,6 @@ mod tests {
         assert_eq!(status.target(), seconds(7));
     }
 
-    /// docs/keys.md: "or its answer does not come or does not end in time"
     #[test]
     fn a_target_counts_as_failed_until_its_answer_comes() {
         let status = Arc::<Mutex<TargetStatus>>::default();
@@ -276,7 +272,6 @@ mod tests {
         assert_eq!(target(), Target::Answered);
     }
 
-    /// docs/keys.md: "or its answer does not come or does not end in time"
     #[test]
     fn a_target_has_failed_if_nobody_waits_for_its_answer_any_more() {
         let status = Arc::<Mutex<TargetStatus>>::default();
@@ -288,7 +283,6 @@ mod tests {
         assert_eq!(status.lock().target(), Target::Failed);
     }
 
-    /// docs/keys.md: "A mistake of the plugin or a missing grant is no failure of the target"
     #[test]
     fn a_request_that_is_refused_makes_no_failure_of_one_that_was_under_way_with_it() {
         let status = Arc::<Mutex<TargetStatus>>::default();
@@ -301,7 +295,6 @@ mod tests {
         assert_eq!(status.lock().target(), Target::Answered);
     }
 
-    /// docs/keys.md: "unless a later connection or answer came"
     #[test]
     fn an_answer_makes_up_for_a_tcp_connection_that_failed_before_it() {
         let mut status = TargetStatus::default();

@@ -146,7 +146,6 @@ impl Place {
 mod tests {
     use super::*;
 
-    /// docs/sandbox.md: "It never stands in the middle of a host's name"
     #[test]
     fn a_secret_stands_at_the_start_in_the_path_or_in_the_query_and_never_amid_the_host() {
         assert_eq!(Place::after(""), Some(Place::Start));

@@ -284,7 +284,6 @@ mod tests {
         assert!(found("shop.toml:", "does not hold"), "{errors:#?}");
     }
 
-    /// docs/sandbox.md: "`[sandbox]` in `outboxd.toml` is the ceiling of all manifests"
     #[test]
     fn a_literal_private_address_needs_the_operators_leave_and_nothing_more() {
         let text = "[grants]\nhosts = [\"http://127.0.0.1:9000\"]\n";
@@ -300,7 +299,6 @@ mod tests {
         assert!(guard.check("127.0.0.1:9000".parse().unwrap()).is_err());
     }
 
-    /// docs/sandbox.md: "A TCP connection goes only to a `host:port` that `[grants] tcp` and `[sandbox] tcp` both hold"
     #[test]
     fn raw_tcp_is_granted_to_the_peers_that_the_operator_names_and_no_other() {
         let ceiling = Ceiling { tcp: vec![TcpPeer::parse("redis.internal:6379").unwrap()], ..Ceiling::default() };
@@ -321,7 +319,6 @@ mod tests {
         assert!(parse_under(&ceiling, minimal).unwrap_err()[0].contains("no sockets"));
     }
 
-    /// docs/sandbox.md: "`[sandbox]` in `outboxd.toml` is the ceiling of all manifests"
     #[test]
     fn a_manifest_grants_nothing_beyond_the_ceiling() {
         let hosts = vec![HostPattern::parse("https://*.example.com").unwrap()];

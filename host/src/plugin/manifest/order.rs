@@ -70,7 +70,6 @@ mod tests {
     use super::super::tests::parse;
     use super::*;
 
-    /// docs/keys.md: "A manifest is refused if it has `ordered` and `per_key`, or `per_key` above 1 and `per_key_rate`"
     #[test]
     fn limits_by_key_are_read_and_contradictions_are_named() {
         let limited =
@@ -102,7 +101,6 @@ mod tests {
         }
     }
 
-    /// docs/keys.md: "A rate lies between `1/h` and `100000/s`"
     #[test]
     fn rates_beyond_their_range_are_refused() {
         let read = |key: &str, value: &str| parse(&format!("[limits]\n{key} = {value}\n"));

@@ -260,7 +260,6 @@ mod tests {
         .await
     }
 
-    /// docs/sandbox.md: "A call that is stopped at any moment leaves nothing behind"
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_call_may_be_dropped_at_every_await_and_leaves_nothing_behind() {
         let options = SandboxOptions {

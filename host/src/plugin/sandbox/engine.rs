@@ -75,7 +75,6 @@ fn pool(slots: u32) -> PoolingAllocationConfig {
 mod tests {
     use super::*;
 
-    /// docs/sandbox.md: "memories and tables of one component | 8 and 64"
     #[test]
     fn the_largest_relay_has_room_for_the_largest_guest_in_each_slot() {
         guest_engine(Pooling::On, 1000).unwrap();

@@ -296,7 +296,6 @@ mod tests {
         assert!(output.tail().len() < 8 << 10);
     }
 
-    /// docs/sandbox.md: "They are escaped and cut in every sink"
     #[test]
     fn a_line_without_an_end_is_bounded_and_escaped() {
         let output = output(Limits::default());
@@ -308,7 +307,6 @@ mod tests {
         assert!(output.tail().len() <= TAIL_LINES_MAX * (TAIL_LINE_BYTES_MAX + 1));
     }
 
-    /// docs/sandbox.md: "output and log | 64 KiB, 200 lines of 4 KiB"
     #[test]
     fn beyond_the_limit_output_is_dropped_and_counted() {
         let output = output(Limits { log_lines: 2, ..Limits::default() });

@@ -291,7 +291,6 @@ mod tests {
         assert!(error.starts_with("thread 'x' panicked at src/lib.rs:3:5:\nboom\nwasm trap: "), "{error}");
     }
 
-    /// docs/sandbox.md: "The host adds what it refused to the plugin's own words"
     #[test]
     fn a_refusal_is_added_to_the_guests_words_once() {
         let seen = Observations { refusal: Some("denied: https://a is not granted".into()), ..Observations::default() };

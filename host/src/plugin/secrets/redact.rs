@@ -59,7 +59,6 @@ mod tests {
         assert_eq!(redactor.strike_out("authorization: Bearer s3cr3t-value!"), "authorization: Bearer [secret]!");
     }
 
-    /// docs/sandbox.md: "This holds too if a text was cut in the middle of the value"
     #[test]
     fn the_rest_of_a_cut_secret_is_struck_out_too() {
         let redactor = Redactor::default();

@@ -4,39 +4,15 @@ use crate::{Reason, one_line};
 
 /// The longest cause. Characters.
 const CAUSE_CHARS_MAX: usize = 100;
-/// The longest request in a record. Bytes.
-const REQUEST_BYTES_MAX: usize = 200;
-/// A part of a path of this length or more may be a token, as in the webhooks of chats. Bytes.
-const TOKEN_BYTES_MIN: usize = 20;
 
 /// Details that are recorded only for an attempt that failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Clues {
-    /// The last request, as [`request_line`] writes it.
+    /// The last request, as [`crate::request_line`] writes it.
     pub request: Option<String>,
     /// That request went out, and no answer came.
     pub unanswered: bool,
     pub trace_id: Option<String>,
-}
-
-/// Writes a request in ASCII, without the parts of its URL that may be secret: the login, the values of the query, the
-/// fragment, and long parts of the path that are no plain words.
-pub fn request_line(method: &str, url: &str) -> String {
-    let url = url.split('#').next().unwrap_or_default();
-    let (url, query) = url.split_once('?').unwrap_or((url, ""));
-    let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + 3));
-    let mut parts = rest.split('/');
-    let host = parts.next().and_then(|authority| authority.rsplit('@').next()).unwrap_or_default();
-    let mut line = format!("{method} {scheme}{host}");
-    for part in parts {
-        let is_words = part.bytes().all(|byte| byte.is_ascii_lowercase() || b"-_.".contains(&byte));
-        line.extend(["/", if part.len() < TOKEN_BYTES_MIN || is_words { part } else { "***" }]);
-    }
-    for (index, pair) in query.split_terminator('&').enumerate() {
-        let name = pair.find('=').filter(|at| *at < TOKEN_BYTES_MIN).map_or("", |at| &pair[..=at]);
-        line.extend([if index == 0 { "?" } else { "&" }, name, "***"]);
-    }
-    line.chars().filter(|char| matches!(char, ' '..='~')).take(REQUEST_BYTES_MAX).collect()
 }
 
 /// Names the cause of a failed attempt, as in `503 from hooks.example.com`. If no target is to blame, the cause is the
@@ -65,19 +41,6 @@ pub const CAUSE_ERROR_CHARS: usize = 200;
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_recorded_request_has_no_login_no_token_and_no_value_of_its_query() {
-        for (url, line) in [
-            ("https://shop:canary@a.example/orders/7#canary", "https://a.example/orders/7"),
-            ("https://a.example/T01/canaryCANARY0123456789", "https://a.example/T01/***"),
-            ("https://a.example/payment-method-updates/", "https://a.example/payment-method-updates/"),
-            ("https://a.example?key=canary&canary", "https://a.example?key=***&***"),
-            ("{{secret:HOOK}}", "{{secret:HOOK}}"),
-        ] {
-            assert_eq!(request_line("POST", url), format!("POST {line}"));
-        }
-    }
 
     #[test]
     fn the_target_is_the_cause_only_if_the_plugin_followed_its_answer() {

@@ -29,9 +29,10 @@ mod text;
 mod topic;
 mod transition;
 mod turns;
+mod url_credentials;
 
 pub use backoff::{Backoff, Jitter};
-pub use cause::{CAUSE_ERROR_CHARS, Clues, cause, request_line};
+pub use cause::{CAUSE_ERROR_CHARS, Clues, cause};
 pub use checkpoint::{CHECKPOINT_BYTES_MAX, Checkpoint};
 pub use claim::{Attempt, AttemptRecord, Claim, Held, Lane, LeaseId, LeaseStatus, Settlement};
 pub use database_url::{DatabaseKind, check_mysql_url, postgres_url};
@@ -53,7 +54,10 @@ pub use rate::{Bucket, Rate};
 pub use rest::{Called, KEY_FAILURES_MAX, Rest, RestCause, Target, rest};
 pub use subscription::{Spreading, Subscription};
 pub use table::{TableName, backquoted, quoted};
-pub use text::{one_line, safe_text};
+pub use text::{escape_controls, one_line, safe_text};
 pub use topic::TopicPattern;
 pub use transition::{State, Transition};
 pub use turns::{Arranged, Key, KeyMessage};
+pub use url_credentials::{
+    is_credential_name, is_credential_parameter, query_names, request_line, url_credentials, url_password,
+};

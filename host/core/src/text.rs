@@ -1,3 +1,5 @@
+use std::borrow::Cow;
+
 /// Makes text from outside safe to store and to show: NUL is removed, control characters except line feed and tab are
 /// escaped, and the whole is cut to `bytes_max` at a character boundary. Otherwise an error text could make a settle
 /// fail, forge a log line or drive a terminal.
@@ -29,10 +31,18 @@ pub fn one_line(text: &str, chars_max: usize) -> String {
     safe.chars().take(chars_max.saturating_sub(1)).chain(['…']).collect()
 }
 
-/// Whether a character is a control character, or reorders the text around it.
+/// Replaces each character that [`safe_text`] would escape with `escape(char)`, for formats with their own escapes.
+pub fn escape_controls(text: &str, escape: fn(char) -> String) -> Cow<'_, str> {
+    if !text.contains(needs_escape) {
+        return text.into();
+    }
+    text.chars().map(|char| if needs_escape(char) { escape(char) } else { char.into() }).collect::<String>().into()
+}
+
+/// Whether a character is a control character, breaks a line in some viewers, or reorders the text around it.
 fn needs_escape(char: char) -> bool {
     (char.is_control() && char != '\n' && char != '\t')
-        || matches!(char, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+        || matches!(char, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]

@@ -1,0 +1,179 @@
+//! Finds the parts of a URL that may be credentials.
+//!
+//! The URL may be malformed, since errors quote exactly those, so no URL parser is used.
+
+/// The longest request line in a message's history. Bytes.
+const REQUEST_BYTES_MAX: usize = 200;
+/// A path segment of this length may be a token, as in the webhook URLs of chat services. Bytes.
+const TOKEN_BYTES_MIN: usize = 20;
+/// A query value of this length may be a token if it mixes letters and digits. Bytes.
+const QUERY_TOKEN_BYTES_MIN: usize = 8;
+
+struct Parts<'a> {
+    /// Includes `://`.
+    scheme: &'a str,
+    /// `user:password`, without the `@`.
+    userinfo: &'a str,
+    host: &'a str,
+    /// Empty, or starts with `/`.
+    path: &'a str,
+    query: &'a str,
+    fragment: &'a str,
+}
+
+impl<'a> Parts<'a> {
+    fn of(url: &'a str) -> Self {
+        let scheme_end = url.find("://").filter(|at| !url[..*at].contains(['/', '?', '#', '@']));
+        let (scheme, rest) = url.split_at(scheme_end.map_or(0, |at| at + 3));
+        let (userinfo, rest) = split_userinfo(rest);
+        let (rest, fragment) = rest.split_once('#').unwrap_or((rest, ""));
+        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        Parts { scheme, userinfo, host, path, query, fragment }
+    }
+
+    fn segments(&self) -> impl Iterator<Item = &'a str> {
+        self.path.split('/').skip(1)
+    }
+}
+
+/// Splits at the `@` before the host. An unescaped password may contain `/`, `?`, `#` and `@`: if the text before the
+/// first of these is not a host and port, the user information extends to a later `@`.
+fn split_userinfo(rest: &str) -> (&str, &str) {
+    let authority_end = |from: usize| rest[from..].find(['/', '?', '#']).map_or(rest.len(), |at| from + at);
+    let authority = &rest[..authority_end(0)];
+    let is_port = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let is_host = authority.starts_with(['[', '{']) || authority.split_once(':').is_none_or(|(_, port)| is_port(port));
+    let end = if is_host { authority.len() } else { rest.find('@').map_or(0, authority_end) };
+    rest[..end].rfind('@').map_or(("", rest), |at| (&rest[..at], &rest[at + 1..]))
+}
+
+/// Splits a query or fragment into names and values. A parameter without a plausible name is all value.
+fn parameters(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    let is_named = |(name, _): &(&str, &str)| name.len() < TOKEN_BYTES_MIN || is_words(name);
+    text.split_terminator('&').map(move |pair| pair.split_once('=').filter(is_named).unwrap_or(("", pair)))
+}
+
+/// Whether the text is lower-case words, as in `payment-method-updates`.
+fn is_words(text: &str) -> bool {
+    let is_word = |word: &str| word.len() < TOKEN_BYTES_MIN && word.bytes().all(|byte| byte.is_ascii_lowercase());
+    text.split(['-', '_', '.']).all(is_word)
+}
+
+fn is_token(text: &str) -> bool {
+    text.len() >= TOKEN_BYTES_MIN && !is_words(text)
+}
+
+fn is_query_token(value: &str) -> bool {
+    let is_mixed = value.contains(|char: char| char.is_ascii_digit()) && value.contains(char::is_alphabetic);
+    !value.contains("%20") && (is_token(value) || is_mixed && value.len() >= QUERY_TOKEN_BYTES_MIN)
+}
+
+/// Whether `name` ends with `word`, ignoring case, `-` and `_`.
+fn ends_with_word(name: &str, word: &str) -> bool {
+    let mut letters = name.bytes().rev().filter(|byte| !b"-_".contains(byte));
+    word.bytes().rev().all(|wanted| letters.next().is_some_and(|byte| byte.eq_ignore_ascii_case(&wanted)))
+}
+
+/// Whether a field or header of this name holds a credential, as `access_token` and `X-Api-Key` do.
+pub fn is_credential_name(name: &str) -> bool {
+    const ENDINGS: [&str; 12] = [
+        "token",
+        "secret",
+        "password",
+        "passwd",
+        "pwd",
+        "apikey",
+        "accesskey",
+        "secretkey",
+        "privatekey",
+        "subscriptionkey",
+        "authorization",
+        "cookie",
+    ];
+    ENDINGS.iter().any(|word| ends_with_word(name, word))
+}
+
+/// The same for a query parameter. Names such as `key` and `sig` are credentials there, but not in a JSON document.
+pub fn is_credential_parameter(name: &str) -> bool {
+    is_credential_name(name)
+        || ["key", "sig", "code", "auth", "pass"].iter().any(|word| name.eq_ignore_ascii_case(word))
+        || ["signature", "credential"].iter().any(|word| ends_with_word(name, word))
+}
+
+/// Returns the password of a URL, or the user if there is no password: such a user is usually a token.
+pub fn url_password(url: &str) -> Option<&str> {
+    let userinfo = Parts::of(url).userinfo;
+    let (user, password) = userinfo.split_once(':').unwrap_or((userinfo, ""));
+    [password, user].into_iter().find(|text| !text.is_empty())
+}
+
+/// Returns the values in a URL that must not appear in other text either. Placeholders such as `{key}` are left out.
+pub fn url_credentials(url: &str) -> Vec<&str> {
+    let parts = Parts::of(url);
+    let user = parts.userinfo.split_once(':').map(|(user, _)| user).filter(|user| is_token(user));
+    let values = parameters(parts.query).chain(parameters(parts.fragment));
+    let values = values.filter(|(name, value)| is_credential_parameter(name) || is_query_token(value));
+    let is_placeholder = |text: &&str| text.contains('{') && text.contains('}');
+    let tokens = parts.segments().filter(|segment| is_token(segment)).chain(values.map(|(_, value)| value));
+    let password = if parts.userinfo.is_empty() { None } else { url_password(url) };
+    password.into_iter().chain(user).chain(tokens.filter(|token| !is_placeholder(token))).collect()
+}
+
+/// Returns the names of a URL's query parameters.
+pub fn query_names(url: &str) -> impl Iterator<Item = &str> {
+    parameters(Parts::of(url).query).map(|(name, _)| name).filter(|name| !name.is_empty())
+}
+
+/// Formats a request in ASCII for a message's history, without user information, query values, fragment, and path
+/// segments that look like a token.
+pub fn request_line(method: &str, url: &str) -> String {
+    let parts = Parts::of(url);
+    let mut line = format!("{method} {}{}", parts.scheme, parts.host);
+    for segment in parts.segments() {
+        line.extend(["/", if is_token(segment) { "***" } else { segment }]);
+    }
+    for (index, (name, _)) in parameters(parts.query).enumerate() {
+        line.extend([if index == 0 { "?" } else { "&" }, name, if name.is_empty() { "***" } else { "=***" }]);
+    }
+    line.chars().filter(|char| matches!(char, ' '..='~')).take(REQUEST_BYTES_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_line_has_no_password_token_or_query_value() {
+        for (url, line) in [
+            ("https://shop:canary@a.example/orders/7#canary", "https://a.example/orders/7"),
+            ("https://shop:can/a?r#y@a.example/orders/7", "https://a.example/orders/7"),
+            ("https://shop:can@ary@a.example:8443/@me", "https://a.example:8443/@me"),
+            ("https://a.example:8443/users/@me", "https://a.example:8443/users/@me"),
+            ("shop:canary@a.example/orders", "a.example/orders"),
+            ("https://a.example/T01/canaryCANARY0123456789", "https://a.example/T01/***"),
+            ("https://a.example/T01/canarycanarycanarycanary", "https://a.example/T01/***"),
+            ("https://a.example/payment-method-updates/", "https://a.example/payment-method-updates/"),
+            ("https://a.example?key=canary&canary", "https://a.example?key=***&***"),
+            ("a.example/go?to=https://b.example/canary", "a.example/go?to=***"),
+            ("{{secret:HOOK}}", "{{secret:HOOK}}"),
+        ] {
+            assert_eq!(request_line("POST", url), format!("POST {line}"));
+        }
+    }
+
+    #[test]
+    fn credentials_are_the_password_and_whatever_looks_like_a_token() {
+        for (url, credentials) in [
+            ("https://shop:pa/ss@a.example/orders", &["pa/ss"][..]),
+            ("https://ghp_token@a.example", &["ghp_token"]),
+            ("https://sk_live_0123456789abcdef:x@a.example", &["x", "sk_live_0123456789abcdef"]),
+            ("https://a.example/bot123456:AAAAbbbbCCCCdddd/send", &["bot123456:AAAAbbbbCCCCdddd"]),
+            ("https://a.example/?Api-Key=short&v=abcd1234#access_token=abc", &["short", "abcd1234", "abc"]),
+            ("https://a.example/?database=analytics&query=INSERT%20INTO%20events2&page=20240101", &[]),
+            ("https://a.example/{header.tenant-identifier}?token={{secret:KEY}}", &[]),
+        ] {
+            assert_eq!(url_credentials(url), credentials, "{url}");
+        }
+    }
+}

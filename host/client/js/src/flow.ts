@@ -1,4 +1,4 @@
-import { DedupKeyUnsettled, idTaken } from './errors.js';
+import { DedupKeyUnsettled, idTaken, rolledBack } from './errors.js';
 import { newId } from './ids.js';
 import { checked, type NewMessage, type Row } from './message.js';
 import { type Database, type Statements, statements } from './statements.js';
@@ -18,10 +18,10 @@ export interface Published {
   insertion: 'inserted' | 'duplicate';
 }
 
-/** Yields a statement and its parameters, is given the ids that it returned, and ends with its answer. */
-type Flow<Answer> = Generator<[sql: string, parameters: string[]], Answer, string[]>;
+/** Yields a statement and its parameters, is given the ids that it returned, and returns its result. */
+type Flow<Result> = Generator<[sql: string, parameters: string[]], Result, string[]>;
 
-/** Runs a statement and answers its rows, each an object or an array of columns. */
+/** Runs a statement and returns its rows, each an object or an array of columns. */
 export type Execute = (sql: string, parameters: string[]) => unknown[] | PromiseLike<unknown[]>;
 
 /** Checked messages, and the table they go to. */
@@ -30,14 +30,13 @@ export class Plan {
   readonly ownIds: Set<string>;
   readonly table: string;
 
-  constructor(messages: Iterable<NewMessage>, table: string, payloadMax: number) {
-    const list = [...messages];
-    this.rows = list.map((message) => checked(message, newId(), payloadMax));
-    this.ownIds = new Set(this.rows.filter((_, index) => list[index]?.id != null).map((row) => row.id));
+  constructor(messages: NewMessage[], table: string, payloadMax: number) {
+    this.rows = messages.map((message) => checked(message, newId(), payloadMax));
+    this.ownIds = new Set(this.rows.filter((_, index) => messages[index]?.id != null).map((row) => row.id));
     this.table = table;
   }
 
-  /** Publishes on PostgreSQL or SQLite, with a function that runs a statement. Answers at once if that function does. */
+  /** Publishes on PostgreSQL or SQLite, with a function that runs a statement. It is synchronous if that function is. */
   run(database: Database, execute: Execute): Published[] | Promise<Published[]> {
     const flow = this.#flow(statements(database, this.table));
     let step = flow.next();
@@ -51,27 +50,37 @@ export class Plan {
 
   *#flow(sql: Statements): Flow<Published[]> {
     const published: Published[] = [];
+    let earlierId: string | undefined;
     for (const batch of batches(this.rows)) {
-      const inserted = new Set(yield [sql.publish, [JSON.stringify(batch)]]);
+      const inserted = new Set(yield insert(sql, batch, earlierId));
+      earlierId ??= [...inserted][0];
       for (const row of batch) {
-        published.push(inserted.has(row.id) ? { id: row.id, insertion: 'inserted' } : yield* this.#notInserted(sql, row));
+        published.push(
+          inserted.has(row.id) ? { id: row.id, insertion: 'inserted' } : yield* this.#notInserted(sql, row, earlierId),
+        );
       }
     }
     return published;
   }
 
   /** Finds who holds the dedup key. A statement of its own: the insert's snapshot may not see the other row. */
-  *#notInserted(sql: Statements, row: Row): Flow<Published> {
+  *#notInserted(sql: Statements, row: Row, earlierId: string | undefined): Flow<Published> {
     for (let tries = 0; tries < TRIES_MAX; tries++) {
       if (row.dedup_key !== null) {
         const [holder] = yield [sql.duplicateOf, [row.dedup_key, row.topic]];
         if (holder !== undefined) return { id: holder, insertion: 'duplicate' };
       }
       if (this.ownIds.has(row.id) && (yield [sql.sameId, [row.id]]).length > 0) throw idTaken(row.id);
-      if ((yield [sql.publish, [JSON.stringify([row])]]).length > 0) return { id: row.id, insertion: 'inserted' };
+      if (earlierId !== undefined && (yield [sql.sameId, [earlierId]]).length === 0) throw rolledBack();
+      if ((yield insert(sql, [row], earlierId)).length > 0) return { id: row.id, insertion: 'inserted' };
     }
     throw new DedupKeyUnsettled(`dedup key ${JSON.stringify(row.dedup_key)} is taken and freed too fast`);
   }
+}
+
+/** `earlierId` is a message that the same call has already inserted. */
+function insert(sql: Statements, rows: Row[], earlierId: string | undefined): [sql: string, parameters: string[]] {
+  return earlierId === undefined ? [sql.publish, [JSON.stringify(rows)]] : [sql.publishAfter, [JSON.stringify(rows), earlierId]];
 }
 
 async function runAsync(flow: Flow<Published[]>, first: PromiseLike<unknown[]>, execute: Execute): Promise<Published[]> {

@@ -3,9 +3,11 @@
  *
  * @module
  */
-import { type AsyncConnection, run, type SyncConnection } from './drivers.js';
+import type { AsyncConnection, SyncConnection } from './connections.js';
+import { run } from './drivers.js';
 import { Plan, type Published } from './flow.js';
 import { type MessageOptions, type NewMessage, PAYLOAD_BYTES_MAX_DEFAULT } from './message.js';
+import { MESSAGE_OPTIONS, OUTBOX_OPTIONS, warnOfUnknownOptions } from './options.js';
 
 export type {
   AsyncConnection,
@@ -18,7 +20,7 @@ export type {
   PgClient,
   PrismaTransaction,
   SyncConnection,
-} from './drivers.js';
+} from './connections.js';
 export { DedupKeyUnsettled, Invalid, PublishError } from './errors.js';
 export type { Published } from './flow.js';
 export { type MessageOptions, type NewMessage, PAYLOAD_BYTES_MAX_DEFAULT } from './message.js';
@@ -33,7 +35,7 @@ export interface OutboxOptions {
 export type PublishOptions = MessageOptions & OutboxOptions;
 
 /**
- * Publishes one message in the open transaction of a connection. The answer is a promise, except for better-sqlite3 and node:sqlite.
+ * Publishes one message in the open transaction of a connection. Returns a promise, except with better-sqlite3 and node:sqlite.
  */
 export function publish(connection: SyncConnection, topic: string, payload: unknown, options?: PublishOptions): Published;
 export function publish(
@@ -48,11 +50,12 @@ export function publish(
   payload: unknown,
   options: PublishOptions = {},
 ): Published | Promise<Published> {
+  warnOfUnknownOptions('publish', options, [...MESSAGE_OPTIONS, ...OUTBOX_OPTIONS]);
   const published = publishAll(connection, [{ ...options, topic, payload }], options);
   return Array.isArray(published) ? first(published) : published.then(first);
 }
 
-/** Publishes messages in their order, and answers in the same order. All are checked before the first is written. */
+/** Publishes messages in their order, and returns the results in the same order. All are checked before the first is written. */
 export function publishMany(connection: SyncConnection, messages: Iterable<NewMessage>, options?: OutboxOptions): Published[];
 export function publishMany(
   connection: AsyncConnection,
@@ -64,14 +67,14 @@ export function publishMany(
   messages: Iterable<NewMessage>,
   options: OutboxOptions = {},
 ): Published[] | Promise<Published[]> {
-  return publishAll(connection, messages, options);
+  const list = [...messages];
+  const fields = ['topic', 'payload', ...MESSAGE_OPTIONS];
+  warnOfUnknownOptions('publishMany', options, OUTBOX_OPTIONS);
+  for (const message of list) warnOfUnknownOptions('a message of publishMany', message, fields);
+  return publishAll(connection, list, options);
 }
 
-function publishAll(
-  connection: unknown,
-  messages: Iterable<NewMessage>,
-  options: OutboxOptions,
-): Published[] | Promise<Published[]> {
+function publishAll(connection: unknown, messages: NewMessage[], options: OutboxOptions): Published[] | Promise<Published[]> {
   return run(connection, new Plan(messages, options.table ?? 'outbox', options.payloadMax ?? PAYLOAD_BYTES_MAX_DEFAULT));
 }
 

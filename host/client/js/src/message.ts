@@ -1,4 +1,6 @@
 import { Invalid } from './errors.js';
+import { payloadText } from './payload.js';
+import { builtinType, kind } from './values.js';
 
 export const PAYLOAD_BYTES_MAX_DEFAULT = 1024 * 1024;
 
@@ -10,8 +12,8 @@ const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 export interface MessageOptions {
   /** Messages of one topic and key belong to one target: an endpoint, a tenant, an aggregate. */
   key?: string | undefined;
-  /** Texts that are handed to the plugin. */
-  headers?: Readonly<Record<string, string>> | undefined;
+  /** Strings that are passed to the plugin, as an object, a `Map` or `Headers`. */
+  headers?: Readonly<Record<string, string>> | (Iterable<[string, string]> & { get(name: string): unknown }) | undefined;
   /** The message is due this long after its transaction began. Milliseconds. */
   delayMs?: number | undefined;
   /** The message is dead, reason `expired`, if it is not delivered this long after its transaction began. Milliseconds. */
@@ -25,7 +27,7 @@ export interface MessageOptions {
 /** A message to publish. */
 export interface NewMessage extends MessageOptions {
   topic: string;
-  /** Any value that JSON knows. A `Uint8Array` or `Buffer` is JSON text, which reaches the plugin as it is. */
+  /** Any JSON value. A `Set` becomes an array and a `Map` an object. A `Uint8Array` or `Buffer` is JSON text, which reaches the plugin as it is. */
   payload: unknown;
 }
 
@@ -44,14 +46,7 @@ export interface Row {
 /** The message as a row. Throws `Invalid` if no relay could deliver it. */
 export function checked(message: NewMessage, id: string, payloadMax: number): Row {
   if (message.topic === '') throw new Invalid('the topic is empty');
-  const headers = message.headers ?? {};
-  if (typeof headers !== 'object' || Array.isArray(headers)) {
-    throw new Invalid(`the headers are ${kind(headers)}; pass an object of texts`);
-  }
-  for (const [name, value] of Object.entries(headers)) {
-    checkText('name of a header', name);
-    checkText(`header ${JSON.stringify(name)}`, value, false);
-  }
+  const headers = checkHeaders(message.headers ?? {});
   return {
     id: checkId(message.id ?? id),
     topic: checkText('topic', message.topic),
@@ -64,34 +59,19 @@ export function checked(message: NewMessage, id: string, payloadMax: number): Ro
   };
 }
 
-/** The payload as JSON text of at most `payloadMax` bytes. */
-function payloadText(payload: unknown, payloadMax: number): string {
-  let text: string | undefined;
-  try {
-    if (payload instanceof Uint8Array) {
-      text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(payload);
-      JSON.parse(text);
-    } else {
-      text = JSON.stringify(payload, refuseWhatJsonAlters);
-    }
-  } catch (error) {
-    throw new Invalid(`the payload is not JSON: ${oneLine(error)}`, { cause: error });
+function checkHeaders(headers: object): Record<string, string> {
+  const isCollection = ['Map', 'Headers', 'URLSearchParams'].includes(builtinType(headers));
+  const hidesEntries = builtinType(headers) !== 'Object' && !isCollection && Object.keys(headers).length === 0;
+  if (typeof headers !== 'object' || Array.isArray(headers) || hidesEntries) {
+    throw new Invalid(`the headers are ${kind(headers)}; pass an object of texts`);
   }
-  if (text === undefined) throw new Invalid(`the payload is not JSON: it is ${kind(payload)}`);
-  const size = new TextEncoder().encode(text).length;
-  if (size > payloadMax) {
-    throw new Invalid(
-      `the payload has ${size} bytes, more than the ${payloadMax} that are allowed; ` +
-        'store the data elsewhere and publish a reference to it',
-    );
+  const entries = new Map<string, string>();
+  for (const [name, value] of isCollection ? (headers as Iterable<[string, unknown]>) : Object.entries(headers)) {
+    checkText('name of a header', name);
+    if (entries.has(name)) throw new Invalid(`the header ${JSON.stringify(name)} has several values; join them into one`);
+    entries.set(name, checkText(`header ${JSON.stringify(name)}`, value, false));
   }
-  return text;
-}
-
-/** `JSON.stringify` would write null instead of NaN and Infinity. */
-function refuseWhatJsonAlters(_key: string, value: unknown): unknown {
-  if (typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`${value} is no number of JSON`);
-  return value;
+  return Object.fromEntries(entries);
 }
 
 function checkText(field: string, text: unknown, isShown = true): string {
@@ -114,14 +94,4 @@ function milliseconds(field: string, ms: unknown): number | null {
   if (typeof ms !== 'number' || Number.isNaN(ms)) throw new Invalid(`${field} is ${kind(ms)}; pass a number of milliseconds`);
   if (ms < 0) throw new Invalid(`${field} is negative: ${ms}`);
   return Math.min(Math.floor(ms), WAIT_MS_MAX);
-}
-
-/** The type of a value, for people. */
-function kind(value: unknown): string {
-  if (value === null || value === undefined || Number.isNaN(value)) return String(value);
-  return `of type ${typeof value === 'object' ? (value.constructor?.name ?? 'object') : typeof value}`;
-}
-
-function oneLine(error: unknown): string {
-  return (error instanceof Error ? error.message : String(error)).replaceAll(/\s+/g, ' ');
 }

@@ -1,14 +1,15 @@
 /**
- * The statements of a publish on MySQL and MariaDB, which have neither `on conflict do nothing` nor `returning`.
+ * Publishing on MySQL and MariaDB, which have neither `on conflict do nothing` nor `returning`.
  *
  * An insert that meets a taken dedup key keeps locks until the commit, and on MySQL all other publishers wait for them. A message with a
  * dedup key is therefore looked up first, and inserted alone.
  *
- * Texts travel in base64, so that the connection's character set and its `sql_mode` change no byte.
+ * Strings are sent in base64, so that the connection's character set and its `sql_mode` change no byte.
  */
-import { Invalid, idTaken } from './errors.js';
+import { hasCode, Invalid, idTaken } from './errors.js';
 import { BATCH_MAX, onlyColumn, type Plan, type Published } from './flow.js';
 import type { Row } from './message.js';
+import type { MySqlSession, Query, Values } from './mysql-session.js';
 import { tableParts } from './table.js';
 
 /** The longest topic, key or dedup key that the table takes. */
@@ -21,42 +22,43 @@ const NAME_BYTES_MAX = 1000;
 const INSERT_BYTES_MAX = 1024 * 1024;
 
 /** The room for the statement around one message's values. */
-const ROW_BYTES = 600;
+const ROW_BYTES = 700;
 
 /** The most arguments in one call: far more would overflow the stack. */
 const ARGUMENTS_MAX = 8192;
 
-const ER_DUP_ENTRY = 1062;
+const ER_DUP_ENTRY = '1062';
 
-/** Runs a statement. Answers the rows of a select, each an object or an array of columns. */
-type Query = (sql: string, parameters: string[]) => PromiseLike<unknown>;
+/** The length of an id in hexadecimal digits. */
+const ID_DIGITS = 32;
 
-/** A message as one parenthesis of an INSERT. */
-interface Values {
+interface Message extends Values {
   row: Row;
-  sql: string;
-  parameters: string[];
   bytes: number;
   /** Another message may have its dedup key or its id. */
   mayBeTaken: boolean;
 }
 
-/** Publishes with a function that runs a statement in an open transaction. */
-export async function runOnMySql(plan: Plan, query: Query): Promise<Published[]> {
+export async function runOnMySql(plan: Plan, session: MySqlSession): Promise<Published[]> {
   const parts = tableParts(plan.table).filter((part) => part !== undefined);
   const table = parts.map((part) => `\`${part.replaceAll('`', '``')}\``).join('.');
   const messages = plan.rows.map((row) => values(row, plan.ownIds.has(row.id)));
   const largest = messages.reduce((bytes, message) => Math.max(bytes, message.bytes), 0);
-  if (largest > INSERT_BYTES_MAX) await checkSize(query, largest);
+  if (largest > INSERT_BYTES_MAX) await checkSize(session.query, largest);
 
   const published: Published[] = [];
   for (const batch of batches(messages)) {
-    published.push(...(await (batch[0]?.mayBeTaken ? insertIfFree(query, table, batch[0]) : insert(query, table, batch))));
+    if (batch[0]?.mayBeTaken) {
+      published.push(await insertIfFree(session, table, batch[0]));
+    } else {
+      await session.insert(table, batch);
+      published.push(...batch.map(inserted));
+    }
   }
   return published;
 }
 
-function values(row: Row, hasOwnId: boolean): Values {
+function values(row: Row, hasOwnId: boolean): Message {
   for (const [field, text] of Object.entries({ topic: row.topic, key: row.key, 'dedup key': row.dedup_key })) {
     const bytes = new TextEncoder().encode(text ?? '').length;
     if (bytes > NAME_BYTES_MAX)
@@ -73,7 +75,7 @@ function values(row: Row, hasOwnId: boolean): Values {
   const parameters = columns.filter(({ value }) => value !== null).map(({ value }) => String(value));
   return {
     row,
-    sql: `(${columns.map(({ sql, value }) => (value === null ? 'null' : sql)).join(', ')})`,
+    columns: columns.map(({ sql, value }) => (value === null ? 'null' : sql)),
     parameters,
     bytes: parameters.reduce((bytes, parameter) => bytes + parameter.length, ROW_BYTES),
     mayBeTaken: hasOwnId || row.dedup_key !== null,
@@ -82,7 +84,7 @@ function values(row: Row, hasOwnId: boolean): Values {
 
 /** The server ends the connection if a packet is too large. */
 async function checkSize(query: Query, bytes: number): Promise<void> {
-  const allowed = Number(await selectOne(query, 'select @@max_allowed_packet', []));
+  const allowed = Number(firstValue(await query('select @@max_allowed_packet', [])));
   if (bytes > allowed) {
     throw new Invalid(
       `the message takes ${bytes} bytes to send, more than the server's max_allowed_packet of ${allowed}; raise that`,
@@ -90,8 +92,8 @@ async function checkSize(query: Query, bytes: number): Promise<void> {
   }
 }
 
-function* batches(messages: Values[]): Generator<Values[]> {
-  let batch: Values[] = [];
+function* batches(messages: Message[]): Generator<Message[]> {
+  let batch: Message[] = [];
   let bytes = 0;
   for (const message of messages) {
     const isFull = batch.length === BATCH_MAX || bytes + message.bytes > INSERT_BYTES_MAX;
@@ -106,41 +108,63 @@ function* batches(messages: Values[]): Generator<Values[]> {
   if (batch.length > 0) yield batch;
 }
 
-async function insert(query: Query, table: string, batch: Values[]): Promise<Published[]> {
-  const columns = 'id, topic, `key`, payload, headers, dedup_key, available_at, expires_at';
-  const parameters = batch.flatMap((each) => each.parameters);
-  await query(`insert into ${table} (${columns}) values ${batch.map((each) => each.sql).join(', ')}`, parameters);
-  return batch.map((each) => ({ id: each.row.id, insertion: 'inserted' }));
-}
-
-async function insertIfFree(query: Query, table: string, message: Values): Promise<Published[]> {
-  const select = `select lower(hex(id)) from ${table} force index (dedup) where topic = from_base64(?) and dedup_key = from_base64(?)`;
-  const earlier = await holder(query, select, message.row);
-  if (earlier) return [earlier];
+async function insertIfFree(session: MySqlSession, table: string, message: Message): Promise<Published> {
+  const { topic, dedup_key: dedupKey } = message.row;
+  const byKey = `from ${table} as holder force index (dedup) where topic = from_base64(?) and dedup_key = from_base64(?)`;
+  const key = dedupKey === null ? undefined : [topic, dedupKey].map(base64);
   try {
-    return await insert(query, table, [message]);
+    if (key) {
+      // The server decides first. While the client waits for a lookup, a rollback to a savepoint could overtake the insert.
+      if (await session.insertIf?.(table, [message], [`not exists (select 1 ${byKey})`, key])) return inserted(message);
+      const found = firstValue(await session.select([`select ${holder(table)} ${byKey}`, key]));
+      if (found && (await stillExists(session.query, table, found))) return duplicate(found);
+    }
+    await session.insert(table, [message]);
+    return inserted(message);
   } catch (error) {
-    if (!isDuplicate(error)) throw error;
+    if (!hasCode(error, ER_DUP_ENTRY)) throw error;
   }
   // Only a locking read sees a row that is newer than the transaction's snapshot.
-  const newer = await holder(query, `${select} lock in share mode`, message.row);
-  if (newer) return [newer];
+  const newer = key && firstValue(await session.query(`select lower(hex(id)) ${byKey} lock in share mode`, key));
+  if (newer) return duplicate(newer);
   throw idTaken(message.row.id);
 }
 
-async function holder(query: Query, select: string, row: Row): Promise<Published | undefined> {
-  const hex = row.dedup_key === null ? undefined : await selectOne(query, select, [row.topic, row.dedup_key].map(base64));
-  return hex ? { id: hex.replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-'), insertion: 'duplicate' } : undefined;
+/**
+ * The id of the message that holds a dedup key, followed by its `seq` if `stillExists` should lock that instead of the id.
+ *
+ * A lock on the `seq` blocks neither publishers nor relays, unless it is the newest one and was deleted: the lock then covers the end of the
+ * index, where all publishers insert. A lock on the id makes relays skip the message, so it is not used for one that is long overdue.
+ */
+function holder(table: string): string {
+  return `concat(lower(hex(id)), if(
+    exists (select 1 from ${table} as later force index (published) where later.seq > holder.seq)
+        or (state = 'pending' and available_at < utc_timestamp(6) - interval 10 second),
+    seq, ''))`;
 }
 
-async function selectOne(query: Query, select: string, parameters: string[]): Promise<string | undefined> {
-  return ((await query(select, parameters)) as unknown[]).map(onlyColumn)[0];
+/**
+ * A message in the transaction's snapshot may have been deleted since, and only a locking read can tell. It avoids the index `dedup`, where
+ * it would take gap locks. MariaDB's snapshot isolation would fail the read if a relay has claimed the message.
+ */
+async function stillExists(query: Query, table: string, found: string): Promise<boolean> {
+  const [id, seq] = [found.slice(0, ID_DIGITS), found.slice(ID_DIGITS)];
+  const select = seq
+    ? `select 1 from ${table} force index (published) where seq = cast(? as signed) limit 1`
+    : `/*M!110602 set statement innodb_snapshot_isolation = off for */ select 1 from ${table} force index (primary) where id = unhex(?)`;
+  return firstValue(await query(`${select} lock in share mode`, [seq || id])) !== undefined;
 }
 
-/** Drizzle keeps the driver's error as its cause; Prisma keeps the number in `meta`. */
-function isDuplicate(error: unknown): boolean {
-  const { errno, cause, meta } = Object(error);
-  return Number(errno ?? cause?.errno ?? meta?.code ?? meta?.driverAdapterError?.cause?.originalCode) === ER_DUP_ENTRY;
+function inserted(message: Message): Published {
+  return { id: message.row.id, insertion: 'inserted' };
+}
+
+function duplicate(hex: string): Published {
+  return { id: hex.slice(0, ID_DIGITS).replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-'), insertion: 'duplicate' };
+}
+
+function firstValue(rows: unknown): string | undefined {
+  return (rows as unknown[]).map(onlyColumn)[0];
 }
 
 /** Does without `Buffer`, which some runtimes lack. */

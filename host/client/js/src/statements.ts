@@ -9,6 +9,11 @@ export interface Statements {
    */
   publish: string;
   /**
+   * Like `publish`, but inserts nothing unless the message in the second parameter still exists. After a rollback to a savepoint, the
+   * rest of a call's messages would otherwise be committed with the outer transaction.
+   */
+  publishAfter: string;
+  /**
    * Returns the id of the message that holds a dedup key. Parameters: dedup key, topic. An adopted table may have dedup keys that are
    * unique without the topic.
    */
@@ -23,9 +28,13 @@ export function statements(database: Database, table: string): Statements {
   return database === 'postgresql' ? postgresql(`${quoted(schema)}.${quoted(name)}`) : sqlite(`main.${quoted(name)}`);
 }
 
+/**
+ * A transaction that has written nothing yet may be just this statement. The insert then arms the table's deferred trigger `outboxd_alone`,
+ * as `outbox_publish` does, and that fails the commit unless it is a later statement.
+ */
 function postgresql(table: string): Statements {
-  return {
-    publish: `
+  const sameId = (id: string) => `select cast(id as text) as id from ${table} where id = cast(cast(${id} as text) as uuid)`;
+  const insert = (condition: string) => `
 insert into ${table} (id, topic, key, payload, headers, dedup_key, available_at, expires_at)
 select
     n.id, n.topic, n.key, cast(n.payload as json), n.headers, n.dedup_key,
@@ -33,17 +42,26 @@ select
     now() + n.expires_ms * interval '1 millisecond'
 from json_to_recordset(cast(cast($1 as text) as json))
     as n (id uuid, topic text, key text, payload text, headers jsonb, dedup_key text, delay_ms bigint, expires_ms bigint)
+where ${condition} and (
+    select case
+        when pg_current_xact_id_if_assigned() is not null then true
+        else set_config('outboxd.published_first_at', cast(statement_timestamp() as text), true) is not null
+    end
+)
 on conflict do nothing
-returning cast(id as text) as id`,
+returning cast(id as text) as id`;
+  return {
+    publish: insert('true'),
+    publishAfter: insert(`exists (${sameId('$2')})`),
     duplicateOf: `select cast(id as text) as id from ${table} where dedup_key = $1 order by topic = $2 desc limit 1`,
-    sameId: `select cast(id as text) as id from ${table} where id = cast(cast($1 as text) as uuid)`,
+    sameId: sameId('$1'),
   };
 }
 
 /** SQLite 3.35 knows these functions. Applications bring their own version. */
 function sqlite(table: string): Statements {
-  return {
-    publish: `
+  const sameId = `select id from ${table} where id = ?`;
+  const insert = (condition: string) => `
 insert into ${table} (id, topic, key, payload, headers, dedup_key, available_at, expires_at)
 select
     json_extract(n.value, '$.id'),
@@ -55,11 +73,14 @@ select
     cast(round((julianday('now') - 2440587.5) * 86400000) as integer) + json_extract(n.value, '$.delay_ms'),
     cast(round((julianday('now') - 2440587.5) * 86400000) as integer) + json_extract(n.value, '$.expires_ms')
 from json_each(?) as n
-where true
+where ${condition}
 on conflict do nothing
-returning id`,
+returning id`;
+  return {
+    publish: insert('true'),
+    publishAfter: insert(`exists (${sameId})`),
     duplicateOf: `select id from ${table} where dedup_key = ? order by topic = ? desc limit 1`,
-    sameId: `select id from ${table} where id = ?`,
+    sameId,
   };
 }
 

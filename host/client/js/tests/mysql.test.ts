@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import mysql from 'mysql2/promise';
 import { publish, publishMany } from 'outboxd-client';
-import { MYSQL_LOGIN } from './stages.js';
+import { administer, MYSQL_LOGIN } from './databases.js';
 
 /** A connection with autocommit off, which ends with its test. */
 async function connected(context: TestContext): Promise<mysql.Connection> {
@@ -16,15 +16,6 @@ async function connected(context: TestContext): Promise<mysql.Connection> {
 async function selected(connection: mysql.Connection, columns: string, topic: string): Promise<unknown> {
   return (await connection.query(`select ${columns} from outbox where topic = ?`, [topic]))[0];
 }
-
-test('a duplicate of a message newer than the snapshot is found', async (context) => {
-  const [mine, other] = [await connected(context), await connected(context)];
-  await selected(mine, 'id', 'newer');
-  const first = await publish(other, 'newer', 1, { dedupKey: 'k' });
-  await other.commit();
-
-  assert.deepEqual(await publish(mine, 'newer', 2, { dedupKey: 'k' }), { id: first.id, insertion: 'duplicate' });
-});
 
 test('an open transaction with a duplicate holds no publisher up', async (context) => {
   const [mine, other] = [await connected(context), await connected(context)];
@@ -63,10 +54,37 @@ test('a message beyond a limit is refused before any is written', async (context
   assert.deepEqual(await selected(mine, 'count(*)', 'limited'), [[0]]);
 });
 
-test('a commit that does not wait for the publish is an error', async (context) => {
+test('a deleted message frees its dedup key, also if newer messages exist', async (context) => {
   const mine = await connected(context);
-  await mine.query('set autocommit = 1');
-  await mine.beginTransaction();
+  await publishMany(mine, [
+    { topic: 'freed', payload: 1, dedupKey: 'k' },
+    { topic: 'later', payload: 1 },
+  ]);
+  await mine.commit();
+  await selected(mine, 'id', 'freed');
+  await administer('mysql', `delete from outbox where topic = 'freed'`);
 
-  await assert.rejects(Promise.all([publish(mine, 'hasty', 1), mine.commit()]), /after its transaction had ended: await publish/);
+  assert.equal((await publish(mine, 'freed', 2, { dedupKey: 'k' })).insertion, 'inserted');
+});
+
+test('a message with a dedup key that the table refuses is an error', async (context) => {
+  const mine = await connected(context);
+  const tooDeep = Buffer.from('['.repeat(200) + ']'.repeat(200));
+
+  await assert.rejects(publish(mine, 'deep', tooDeep, { dedupKey: 'k' }), /constraint|maximum depth/i);
+
+  assert.deepEqual(await selected(mine, 'count(*)', 'deep'), [[0]]);
+});
+
+test('a publish does not disturb the generated id of a concurrent insert', async (context) => {
+  const mine = await connected(context);
+
+  const [, [order], , [selectedIds]] = await Promise.all([
+    publish(mine, 'concurrent', 1),
+    mine.query<mysql.ResultSetHeader>(`insert into conformance_orders (topic, n) values ('concurrent', 1)`),
+    publish(mine, 'concurrent', 2, { dedupKey: 'k' }),
+    mine.query('select last_insert_id()'),
+  ]);
+
+  assert.deepEqual(selectedIds, [[order.insertId]]);
 });

@@ -41,7 +41,7 @@ for (const [comment, driver] of EXAMPLES) {
     const file = join(process.cwd(), `page-${randomUUID()}.js`);
     writeFileSync(file, String(example));
     const order = randomInt(2 ** 40);
-    const stage = await DRIVERS[driver]?.();
+    const stage = await DRIVERS[driver]?.open();
     assert.ok(stage);
     context.after(() => stage.close());
 

@@ -5,7 +5,7 @@ import BetterSqlite3 from 'better-sqlite3';
 import mysql from 'mysql2';
 import { Invalid, type PublishOptions, publish } from 'outboxd-client';
 import pg from 'pg';
-import { MYSQL_LOGIN, SQLITE_FILE } from './stages.js';
+import { MYSQL_LOGIN, SQLITE_FILE } from './databases.js';
 
 const CONNECTIONS: [name: string, connection: unknown, line: string | RegExp][] = [
   ['a pool', new pg.Pool(), /^a pool has many connections: take one by "await pool.connect\(\)"/],
@@ -39,6 +39,14 @@ const MESSAGES: [fields: { topic?: unknown; payload?: unknown } & Record<string,
   [{ headers: { tries: 3 } }, 'the header "tries" is of type number; pass a string'],
   [{ headers: { h: '\0' } }, 'the header "h" contains a NUL'],
   [{ headers: ['h'] }, 'the headers are of type Array; pass an object of texts'],
+  [{ headers: new Set(['h']) }, 'the headers are of type Set; pass an object of texts'],
+  [{ headers: new Map([['tries', 3]]) }, 'the header "tries" is of type number; pass a string'],
+  [{ headers: new URLSearchParams('h=1&h=2') }, 'the header "h" has several values; join them into one'],
+  [{ payload: Promise.resolve(1) }, 'the payload is not JSON: a value of type Promise would be written as {}; await it'],
+  [{ payload: new ArrayBuffer(1) }, /: a value of type ArrayBuffer would be written as {}; convert it to plain data$/],
+  [{ payload: new Map([[{}, 1]]) }, /: a Map has a key that is of type Object; use strings as keys, or pass \[...map\]$/],
+  [{ payload: new Map().set(1, 'a').set('1', 'b') }, /: a Map has the key "1" twice; pass \[...map\]$/],
+  [{ payload: new Set([Object(Number.NaN)]) }, /: NaN is no number of JSON$/],
   [{ payload: undefined }, 'the payload is not JSON: it is undefined'],
   [{ payload: { at: Number.NaN } }, 'the payload is not JSON: NaN is no number of JSON'],
   [{ payload: 7n }, /^the payload is not JSON: Do not know how to serialize a BigInt$/],

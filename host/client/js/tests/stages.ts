@@ -1,209 +1,243 @@
-/** One stage a driver: a database, and how its users write an order and a message in one transaction. */
+/** One stage per driver and database: how its users run statements and transactions. */
 import { execFileSync } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { test } from 'node:test';
 import { PrismaBetterSqlite3 } from '@prisma/adapter-better-sqlite3';
 import { PrismaMariaDb } from '@prisma/adapter-mariadb';
 import { PrismaPg } from '@prisma/adapter-pg';
 import BetterSqlite3 from 'better-sqlite3';
 import * as drizzleSqlite from 'drizzle-orm/better-sqlite3';
-import { bigint as mysqlBigint, mysqlTable } from 'drizzle-orm/mysql-core';
 import * as drizzleMysql from 'drizzle-orm/mysql2';
 import * as drizzlePg from 'drizzle-orm/node-postgres';
-import { bigint, pgTable } from 'drizzle-orm/pg-core';
-import { integer, sqliteTable } from 'drizzle-orm/sqlite-core';
 import mysqlCallbacks from 'mysql2';
 import mysql from 'mysql2/promise';
 import type { PgClient } from 'outboxd-client';
 import pg from 'pg';
+import { type Database, MYSQL_LOGIN, onBetterSqlite3, SQLITE_FILE, URLS } from './databases.js';
 import { PrismaClient as PrismaMysqlClient } from './generated/mysql/index.js';
 import { PrismaClient } from './generated/postgresql/index.js';
 import { PrismaClient as PrismaSqliteClient } from './generated/sqlite/index.js';
+import type { Feature, OwnFeature } from './scenarios.js';
 
-export const SQLITE_FILE = String(process.env['SQLITE_FILE']);
-const POSTGRES_URL = String(process.env['POSTGRES_URL']);
-const SQLITE_URL = `sqlite:${SQLITE_FILE}`;
-export const MYSQL_URL = String(process.env['MYSQL_URL']);
-export const MYSQL_LOGIN = { socketPath: String(process.env['MYSQL_SOCKET']), user: 'shop', database: 'shop' };
-const mysqlOrders = mysqlTable('orders', { id: mysqlBigint({ mode: 'number' }).primaryKey() });
-const pgOrders = pgTable('orders', { id: bigint({ mode: 'number' }).primaryKey() });
-const sqliteOrders = sqliteTable('orders', { id: integer().primaryKey() });
+/** Runs `body` in a transaction, which commits if it returns and rolls back if it throws. It is synchronous if the driver is. */
+type InTransaction = (body: (tx: Transaction) => unknown) => unknown;
 
-// The application's own table.
-const sqliteFile = new BetterSqlite3(SQLITE_FILE);
-sqliteFile.exec('create table if not exists orders (id integer primary key)');
-sqliteFile.close();
-const postgres = new pg.Client();
-await postgres.connect();
-await postgres.query('create table if not exists orders (id bigint primary key)');
-await postgres.end();
+export interface Transaction {
+  /** What `publish` takes. Typed as one of the drivers: `types.ts` checks the type of each. */
+  connection: PgClient;
+  /** Runs a statement, and returns the rows of a select. */
+  sql(text: string): unknown;
+  /** Runs a nested transaction. */
+  transaction: InTransaction;
+}
 
-/**
- * Publishes on what it is given, and answers what that answered. Typed as one of the drivers: each stage's own type is checked by
- * `types.ts`.
- */
-export type Publishes = (connection: PgClient) => unknown;
-
-export interface Stage {
-  /** As outboxd names it. */
-  database: string;
-  /** Writes an order and publishes in one transaction. */
-  placeOrder(order: number, publishes: Publishes): unknown;
-  /** What has no transaction open. */
+interface Connected {
+  transaction: InTransaction;
+  /** The driver's object outside a transaction. */
   outside: unknown;
   close(): unknown;
 }
 
-export const DRIVERS: Record<string, () => Promise<Stage>> = {
-  async 'pg, a client'() {
+export interface Stage extends Connected {
+  database: Database;
+}
+
+export interface Driver {
+  database: Database;
+  /** The features of the conformance suite that it lacks, each with the reason. */
+  lacks: Partial<Record<Feature | OwnFeature, string>>;
+  open(): Promise<Stage>;
+}
+
+const SYNCHRONOUS = { concurrency: 'The driver is synchronous.' };
+
+/** Prisma's defaults of a few seconds would expire on a loaded machine. */
+const transactionOptions = { maxWait: 60_000, timeout: 60_000 };
+
+// Each pool has one connection, so that the next transaction meets whatever the last one left on it.
+export const DRIVERS: Record<string, Driver> = {
+  'pg, a client': driver('postgres', async () => {
     const client = new pg.Client();
     await client.connect();
-    return { ...byStatements(POSTGRES_URL, client), close: () => client.end() };
-  },
+    return byStatements(client, onPg(client), () => client.end());
+  }),
 
-  async 'pg, a client of a pool'() {
-    const pool = new pg.Pool();
+  'pg, a pipelined client of a pool': driver('postgres', async () => {
+    const pool = new pg.Pool({ pipeline: true } as pg.PoolConfig);
     const client = await pool.connect();
-    const close = () => {
+    return byStatements(client, onPg(client), () => {
       client.release();
       return pool.end();
-    };
-    return { ...byStatements(POSTGRES_URL, client), close };
-  },
+    });
+  }),
 
-  async 'mysql2, a connection of a pool'() {
+  'mysql2, a connection of a pool': driver('mysql', async () => {
     const pool = mysql.createPool({ ...MYSQL_LOGIN, charset: 'latin1_swedish_ci', namedPlaceholders: true, nestTables: true });
     const connection = await pool.getConnection();
     await connection.query(`set sql_mode = 'NO_BACKSLASH_ESCAPES,ANSI'`);
-    return { ...byStatements(MYSQL_URL, connection), close: () => pool.end() };
-  },
+    return byStatements(connection, onMysql2(connection), () => pool.end());
+  }),
 
-  async 'mysql2, with callbacks'() {
+  'mysql2, with callbacks': driver('mysql', async () => {
     const connection = mysqlCallbacks.createConnection(MYSQL_LOGIN);
-    return { ...byStatements(MYSQL_URL, connection.promise(), connection), close: () => connection.promise().end() };
-  },
+    return byStatements(connection, onMysql2(connection.promise()), () => connection.promise().end());
+  }),
 
-  async 'Prisma on MySQL'() {
-    const transactionOptions = { maxWait: 60_000, timeout: 60_000 };
-    const prisma = new PrismaMysqlClient({
-      adapter: new PrismaMariaDb({ ...MYSQL_LOGIN, connectionLimit: 1 }),
-      transactionOptions,
-    });
-    const placeOrder = (order: number, publishes: Publishes) =>
-      prisma.$transaction((tx) => tx.order.create({ data: { id: order } }).then(() => publishes(tx as never)));
-    return { database: MYSQL_URL, placeOrder, outside: prisma, close: () => prisma.$disconnect() };
-  },
+  'better-sqlite3': driver(
+    'sqlite',
+    async () => {
+      const database = new BetterSqlite3(SQLITE_FILE);
+      const transaction: InTransaction = (body) =>
+        database
+          .transaction(body)
+          .immediate({ connection: database as never, sql: (sql) => onBetterSqlite3(database, sql), transaction });
+      return { transaction, outside: database, close: () => database.close() };
+    },
+    SYNCHRONOUS,
+  ),
 
-  async 'Drizzle on mysql2'() {
-    const pool = mysql.createPool(MYSQL_LOGIN);
-    const db = drizzleMysql.drizzle(pool);
-    const placeOrder = (order: number, publishes: Publishes) =>
-      db.transaction(async (tx) => {
-        await tx.insert(mysqlOrders).values({ id: order });
-        return await publishes(tx as never);
-      });
-    return { database: MYSQL_URL, placeOrder, outside: db, close: () => pool.end() };
-  },
+  'Prisma on PostgreSQL': prismaDriver('postgres', () => {
+    const adapter = new PrismaPg({ host: process.env['PGHOST'], user: 'postgres', max: 1 });
+    return new PrismaClient({ adapter, transactionOptions });
+  }),
 
-  async 'better-sqlite3'() {
-    const database = new BetterSqlite3(SQLITE_FILE);
-    const placeOrder = database.transaction((order: number, publishes: Publishes) => {
-      database.prepare('insert into orders values (?)').run(order);
-      return publishes(database as never);
-    });
-    return { database: SQLITE_URL, placeOrder, outside: database, close: () => database.close() };
-  },
+  'Prisma on MySQL': prismaDriver('mysql', () => {
+    const adapter = new PrismaMariaDb({ ...MYSQL_LOGIN, connectionLimit: 1 });
+    return new PrismaMysqlClient({ adapter, transactionOptions });
+  }),
 
-  async 'Prisma on PostgreSQL'() {
-    const prisma = new PrismaClient({ adapter: new PrismaPg({ host: process.env['PGHOST'], user: 'postgres' }) });
-    const placeOrder = (order: number, publishes: Publishes) =>
-      prisma.$transaction(async (tx) => {
-        await tx.order.create({ data: { id: order } });
-        return await publishes(tx as never);
-      });
-    return { database: POSTGRES_URL, placeOrder, outside: prisma, close: () => prisma.$disconnect() };
-  },
+  'Prisma on SQLite': prismaDriver('sqlite', () => {
+    const adapter = new PrismaBetterSqlite3({ url: `file:${SQLITE_FILE}` });
+    return new PrismaSqliteClient({ adapter, transactionOptions });
+  }),
 
-  async 'Prisma on SQLite'() {
-    const prisma = new PrismaSqliteClient({ adapter: new PrismaBetterSqlite3({ url: `file:${SQLITE_FILE}` }) });
-    const placeOrder = (order: number, publishes: Publishes) =>
-      prisma.$transaction(async (tx) => {
-        await tx.order.create({ data: { id: order } });
-        return await publishes(tx as never);
-      });
-    return { database: SQLITE_URL, placeOrder, outside: prisma, close: () => prisma.$disconnect() };
-  },
-
-  async 'Drizzle on pg'() {
-    const pool = new pg.Pool();
+  'Drizzle on pg': driver('postgres', async () => {
+    const pool = new pg.Pool({ max: 1 });
     const db = drizzlePg.drizzle(pool);
-    const placeOrder = (order: number, publishes: Publishes) =>
-      db.transaction(async (tx) => {
-        await tx.insert(pgOrders).values({ id: order });
-        return await publishes(tx as never);
-      });
-    return { database: POSTGRES_URL, placeOrder, outside: db, close: () => pool.end() };
-  },
+    const transaction = byCallbacks(db, (tx, sql) => tx.execute(sql).then((result) => result.rows));
+    return { transaction, outside: db, close: () => pool.end() };
+  }),
 
-  async 'Drizzle on better-sqlite3'() {
-    const database = new BetterSqlite3(SQLITE_FILE);
-    const db = drizzleSqlite.drizzle(database);
-    const placeOrder = (order: number, publishes: Publishes) =>
-      db.transaction((tx) => {
-        tx.insert(sqliteOrders).values({ id: order }).run();
-        return publishes(tx as never);
-      });
-    return { database: SQLITE_URL, placeOrder, outside: db, close: () => database.close() };
-  },
+  'Drizzle on mysql2': driver('mysql', async () => {
+    const pool = mysql.createPool({ ...MYSQL_LOGIN, connectionLimit: 1 });
+    const db = drizzleMysql.drizzle(pool);
+    const transaction = byCallbacks(db, (tx, sql) => tx.execute(sql).then(([rows]) => rows));
+    return { transaction, outside: db, close: () => pool.end() };
+  }),
+
+  'Drizzle on better-sqlite3': driver(
+    'sqlite',
+    async () => {
+      const database = new BetterSqlite3(SQLITE_FILE);
+      const db = drizzleSqlite.drizzle(database);
+      const transaction = byCallbacks(db, (tx, sql) => (sql.startsWith('select') ? tx.all(sql) : tx.run(sql)));
+      return { transaction, outside: db, close: () => database.close() };
+    },
+    SYNCHRONOUS,
+  ),
 };
 
 // Since Node.js 22.16 it tells whether a transaction is open.
 const sqlite = await import('node:sqlite').catch(() => undefined);
 if (sqlite && 'isTransaction' in sqlite.DatabaseSync.prototype) {
-  DRIVERS['node:sqlite'] = async () => {
-    const database = new sqlite.DatabaseSync(SQLITE_FILE);
-    const placeOrder = (order: number, publishes: Publishes) => {
-      database.exec('begin immediate');
-      try {
-        database.prepare('insert into orders values (?)').run(order);
-        const answer = publishes(database as never);
-        database.exec('commit');
-        return answer;
-      } catch (error) {
-        database.exec('rollback');
-        throw error;
-      }
-    };
-    return { database: SQLITE_URL, placeOrder, outside: database, close: () => database.close() };
+  const open = async () => {
+    const database = new sqlite.DatabaseSync(SQLITE_FILE, { timeout: 60_000 });
+    return byStatements(
+      database,
+      (sql) => database.prepare(sql).all(),
+      () => database.close(),
+    );
+  };
+  DRIVERS['node:sqlite'] = driver('sqlite', open, SYNCHRONOUS);
+}
+
+function driver(database: Database, connect: () => Promise<Connected>, lacks: Driver['lacks'] = {}): Driver {
+  return {
+    database,
+    lacks: { pending_writes: 'It sends each write at once.', ...lacks },
+    open: async () => ({ database, ...(await connect()) }),
   };
 }
 
-/** A stage whose transactions are statements of `client`. `publish` gets `passed`. */
-function byStatements(
-  database: string,
-  client: { query(sql: string): Promise<unknown> },
-  passed: unknown = client,
-): Omit<Stage, 'close'> {
-  const placeOrder = async (order: number, publishes: Publishes) => {
-    await client.query('begin');
+function onPg(client: pg.ClientBase): Transaction['sql'] {
+  return (sql) => client.query(sql).then((result) => result.rows);
+}
+
+function onMysql2(connection: mysql.Connection): Transaction['sql'] {
+  return (sql) => connection.query({ sql, nestTables: false }).then(([rows]) => rows);
+}
+
+/** For a driver whose users send `begin` and `savepoint` themselves. */
+function byStatements(connection: unknown, sql: Transaction['sql'], close: () => unknown): Connected {
+  function* run(body: (tx: Transaction) => unknown, depth: number): Steps<unknown> {
+    yield sql(depth === 0 ? 'begin' : `savepoint level_${depth}`);
     try {
-      await client.query(`insert into orders values (${order})`);
-      const answer = await publishes(passed as never);
-      await client.query('commit');
-      return answer;
+      const result = yield body({ connection: connection as never, sql, transaction: (inner) => drive(run(inner, depth + 1)) });
+      yield sql(depth === 0 ? 'commit' : `release savepoint level_${depth}`);
+      return result;
     } catch (error) {
-      await client.query('rollback');
+      yield sql(depth === 0 ? 'rollback' : `rollback to savepoint level_${depth}`);
       throw error;
     }
+  }
+  return { transaction: (body) => drive(run(body, 0)), outside: connection, close };
+}
+
+/** For an ORM whose client and transactions have a method that takes a callback. */
+function byCallbacks<Client>(client: Client, sql: (tx: Client, text: string) => unknown, method = 'transaction'): InTransaction {
+  return (body) =>
+    Object(client)[method]((tx: Client) =>
+      body({ connection: tx as never, sql: (text) => sql(tx, text), transaction: byCallbacks(tx, sql, method) }),
+    );
+}
+
+function prismaDriver(database: Database, create: () => Pick<PrismaClient, '$queryRawUnsafe' | '$disconnect'>): Driver {
+  const connect = async () => {
+    const prisma = create();
+    const transaction = byCallbacks(prisma, async (tx, sql) => tx.$queryRawUnsafe(sql), '$transaction');
+    return { transaction, outside: prisma, close: () => prisma.$disconnect() };
   };
-  return { database, placeOrder, outside: passed };
+  return driver(database, connect, {
+    ordered_dispatch: 'A nested rollback overtakes every statement that is not awaited.',
+    ...(database === 'mysql' && { savepoint_statements: 'It prepares every statement, which MySQL cannot do for these.' }),
+  });
 }
 
-/** What the program answers. */
+/** Like an async function with `yield` for `await`. It stays synchronous until it meets a promise, as better-sqlite3 requires. */
+export type Steps<Result = void> = Generator<unknown, Result, unknown>;
+
+export function drive(steps: Steps<unknown>, step = steps.next()): unknown {
+  if (step.done) return step.value;
+  if (!(step.value instanceof Promise)) return drive(steps, steps.next(step.value));
+  return step.value.then(
+    (value) => drive(steps, steps.next(value)),
+    (error) => drive(steps, steps.throw(error)),
+  );
+}
+
+/** Continues with a result at once, or when its promise resolves. */
+export function andThen<Result>(result: Result | Promise<Result>, next: (result: Result) => unknown): unknown {
+  return result instanceof Promise ? result.then(next) : next(result);
+}
+
+/** Defines a test for each driver that has the features in `needs`. Each gets a topic of its own. */
+export function onEveryDriver(
+  name: string,
+  run: (stage: Stage, topic: string) => Promise<void>,
+  needs: (Feature | OwnFeature)[] = [],
+): void {
+  for (const [driverName, driver] of Object.entries(DRIVERS)) {
+    if (needs.some((feature) => driver.lacks[feature])) continue;
+    test(`${name}: ${driverName}`, async (context) => {
+      const stage = await driver.open();
+      context.after(() => stage.close());
+      await run(stage, `orders.${randomUUID()}`);
+    });
+  }
+}
+
+/** Runs a command of outboxd, and returns its JSON output. */
 export function outboxd(stage: Stage, args: string[], table = 'outbox') {
-  const command = [...args, '--json', '--database', stage.database, '--table', table];
+  const command = [...args, '--json', '--database', URLS[stage.database], '--table', table];
   return JSON.parse(execFileSync(String(process.env['OUTBOXD']), command, { env: {}, timeout: 60_000, encoding: 'utf8' }));
-}
-
-/** Continues with an answer at once, or when it is there: a transaction of better-sqlite3 cannot wait. */
-export function andThen<Answer>(answer: Answer | Promise<Answer>, next: (published: Answer) => unknown): unknown {
-  return answer instanceof Promise ? answer.then(next) : next(answer);
 }

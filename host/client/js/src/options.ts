@@ -1,0 +1,27 @@
+/** Finds misspelled options, which the compiler misses in JavaScript and in objects that are not literals. */
+import { kind } from './values.js';
+import { warnOnce } from './warnings.js';
+
+export const MESSAGE_OPTIONS = ['key', 'headers', 'delayMs', 'expiresMs', 'dedupKey', 'id'];
+export const OUTBOX_OPTIONS = ['table', 'payloadMax'];
+
+/** `owner` names what the options were passed to. */
+export function warnOfUnknownOptions(owner: string, options: unknown, known: string[]): void {
+  const warn = (subject: string, message: string) => warnOnce('OUTBOXD_UNKNOWN_OPTION', `${owner} ${subject}`, message);
+  if (typeof options !== 'object') {
+    warn(typeof options, `${owner} ignores options ${kind(options)}; pass an object`);
+    return;
+  }
+  for (const [name, value] of Object.entries(options ?? {})) {
+    if (value === undefined || known.includes(name)) continue;
+    const similar = known.find((each) => isSimilar(name, each));
+    const advice = similar ? `did you mean "${similar}"?` : `it takes ${known.join(', ')}`;
+    warn(name, `${owner} ignores the unknown option ${JSON.stringify(name)}; ${advice}`);
+  }
+}
+
+/** Matches `dedup_key` and `dedupeKey` to `dedupKey`, and `delay` to `delayMs`. */
+function isSimilar(name: string, known: string): boolean {
+  const start = (text: string) => text.toLowerCase().slice(0, 5);
+  return start(name) === start(known);
+}

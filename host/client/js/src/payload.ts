@@ -1,0 +1,125 @@
+/** Encodes a payload as JSON. Whatever `JSON.stringify` would silently drop or change is converted, refused or reported in a warning. */
+import { Invalid } from './errors.js';
+import { builtinType, kind } from './values.js';
+import { warnOnce } from './warnings.js';
+
+/** Built-in types that `JSON.stringify` encodes completely, even without enumerable properties. */
+const TRANSPARENT = /^(Object|Arguments|Number|String|Boolean|BigInt|\w*Array)$/;
+
+/** Returns the payload as JSON text of at most `payloadMax` bytes. */
+export function payloadText(payload: unknown, payloadMax: number): string {
+  let text: string | undefined;
+  try {
+    text = builtinType(payload) === 'Uint8Array' ? decode(payload as Uint8Array) : encode(payload);
+  } catch (error) {
+    throw new Invalid(`the payload is not JSON: ${oneLine(error)}`, { cause: error });
+  }
+  if (text === undefined) throw new Invalid(`the payload is not JSON: it is ${kind(payload)}`);
+  const size = new TextEncoder().encode(text).length;
+  if (size > payloadMax) {
+    throw new Invalid(
+      `the payload has ${size} bytes, more than the ${payloadMax} that are allowed; ` +
+        'store the data elsewhere and publish a reference to it',
+    );
+  }
+  return text;
+}
+
+function decode(bytes: Uint8Array): string {
+  const text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
+  JSON.parse(text);
+  return text;
+}
+
+function encode(payload: unknown): string | undefined {
+  if (typeof payload === 'string') warnIfJson(payload);
+  let isRoot = true;
+  return JSON.stringify(payload, function (this: Record<string, unknown>, field: string, value: unknown) {
+    const converted = convert(value);
+    if (isRoot && isOpaque(converted) && builtinType(converted) !== 'Error') {
+      throw new TypeError(`a value ${kind(value)} would be written as {}; ${advice(value)}`);
+    }
+    const change = describeChange(this, field, converted);
+    // A function or a symbol as the whole payload has no JSON, and is refused.
+    if (change && (!isRoot || typeof converted === 'object')) {
+      const place = isRoot ? 'the payload' : `the payload's field ${JSON.stringify(field)}`;
+      warnOnce('OUTBOXD_PAYLOAD_CHANGED', change, `${place} ${change}; ${advice(value)}`);
+    }
+    isRoot = false;
+    return converted;
+  });
+}
+
+/** Gives a `Set` and a `Map` their obvious JSON form, and refuses numbers that would become null. */
+function convert(value: unknown): unknown {
+  if (typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`${value} is no number of JSON`);
+  if (typeof value !== 'object') return value;
+  switch (builtinType(value)) {
+    case 'Number':
+      return convert(Number(value));
+    case 'Set':
+      return [...(value as Set<unknown>)];
+    case 'Map':
+      return mapToObject(value as Map<unknown, unknown>);
+    default:
+      return value;
+  }
+}
+
+function mapToObject(map: Map<unknown, unknown>): object {
+  const object: Record<string, unknown> = Object.create(null);
+  for (const [key, value] of map) {
+    if (!['string', 'number', 'bigint', 'boolean'].includes(typeof key)) {
+      throw new TypeError(`a Map has a key that is ${kind(key)}; use strings as keys, or pass [...map]`);
+    }
+    if (String(key) in object) throw new TypeError(`a Map has the key ${JSON.stringify(String(key))} twice; pass [...map]`);
+    object[String(key)] = value;
+  }
+  return object;
+}
+
+/** Says what JSON loses of `parent[field]`, if anything. `value` is what remains of it after `toJSON`. */
+function describeChange(parent: Record<string, unknown>, field: string, value: unknown): string | undefined {
+  if (typeof value === 'function' || typeof value === 'symbol') return `is a ${typeof value}, which JSON leaves out`;
+  if (value === undefined && Array.isArray(parent)) return 'is undefined in an array, and is written as null';
+  if (value === null) return builtinType(parent[field]) === 'Date' ? 'is an invalid Date, and is written as null' : undefined;
+  if (typeof value !== 'object') return undefined;
+  if (builtinType(value) === 'Error' && !Object.keys(value).includes('message')) {
+    return 'is an Error, and is written without its message';
+  }
+  return isOpaque(value) || hasOnlyGetters(value) ? `is ${kind(value)}, and is written as {}` : undefined;
+}
+
+/** A built-in object whose contents are not properties, such as a promise, a `RegExp` or an `ArrayBuffer`. */
+function isOpaque(value: unknown): boolean {
+  if (typeof value !== 'object' || value === null) return false;
+  const type = builtinType(value);
+  return type === 'Promise' || (!TRANSPARENT.test(type) && Object.keys(value).length === 0);
+}
+
+/** An instance of a class that keeps its state in private fields. */
+function hasOnlyGetters(value: object): boolean {
+  const prototype = Object.getPrototypeOf(value);
+  if (builtinType(value) !== 'Object' || prototype === null || Object.getPrototypeOf(prototype) === null) return false;
+  return Object.keys(value).length === 0 && Object.values(Object.getOwnPropertyDescriptors(prototype)).some((each) => each.get);
+}
+
+function advice(value: unknown): string {
+  return builtinType(value) === 'Promise' ? 'await it' : 'convert it to plain data';
+}
+
+function warnIfJson(text: string): void {
+  if (!/^\s*[[{]/.test(text)) return;
+  try {
+    JSON.parse(text);
+  } catch {
+    return;
+  }
+  const message =
+    'the payload is a string that contains JSON, so it is encoded twice; pass the value itself, or Buffer.from(text)';
+  warnOnce('OUTBOXD_DOUBLE_ENCODED', '', message);
+}
+
+function oneLine(error: unknown): string {
+  return (error instanceof Error ? error.message : String(error)).replaceAll(/\s+/g, ' ');
+}

@@ -1,0 +1,103 @@
+/** Publishing on the `tx` of Prisma. */
+import type { PrismaTransaction } from './connections.js';
+import { hasCode, noTransaction, otherDatabase } from './errors.js';
+import type { Plan, Published } from './flow.js';
+import { runOnMySql } from './mysql.js';
+import {
+  ER_SAVEPOINT_DOES_NOT_EXIST,
+  guardedInsert,
+  isStoppedByGuard,
+  type MySqlSession,
+  type Query,
+  type Sql,
+  type Values,
+} from './mysql-session.js';
+import { runOnPostgres } from './postgres.js';
+import { runOnAsyncSqlite } from './sqlite.js';
+
+const WHERE = 'on the "tx" of prisma.$transaction(async (tx) => …), before the transaction ends';
+
+interface Transaction extends PrismaTransaction {
+  _activeProvider?: string;
+  $transaction?(body: () => Promise<void>): Promise<void>;
+}
+
+/** The last publish of each transaction on MySQL. They take turns, because Prisma rejects concurrent nested transactions. */
+const lastPublish = new WeakMap<object, Promise<unknown>>();
+
+export function runOnPrisma(tx: Transaction, plan: Plan): Promise<Published[]> {
+  if (typeof tx.$connect === 'function' || hasEnded(tx)) throw noTransaction(WHERE);
+  const query = (sql: string, values: string[]) => tx.$queryRawUnsafe(sql, ...values) as PromiseLike<unknown[]>;
+  const provider = tx._activeProvider ?? 'postgresql';
+  if (provider === 'postgresql' || provider === 'postgres') return runOnPostgres(plan, WHERE, query);
+  if (provider === 'sqlite') return runOnAsyncSqlite(plan, WHERE, query);
+  if (provider !== 'mysql') throw otherDatabase(provider);
+
+  const key = scopes(tx)?.open ?? tx;
+  const publishing = Promise.allSettled([lastPublish.get(key)]).then(() => runOnMySql(plan, new PrismaSession(tx, query)));
+  lastPublish.set(key, publishing);
+  return publishing;
+}
+
+/** The id of this `tx`, and the ids of the open transactions, outermost first. Only versions with nested transactions have them. */
+function scopes(tx: Transaction): { own: string; open: string[] } | undefined {
+  const scope = Reflect.get(tx, Symbol.for('prisma.client.transaction.scope_context'));
+  return Array.isArray(scope?.scopeState?.stack) ? { own: scope.scopeId, open: scope.scopeState.stack } : undefined;
+}
+
+/** Prisma itself would run the statements of a nested transaction that has ended in the outer one. */
+function hasEnded(tx: Transaction): boolean {
+  const ids = scopes(tx);
+  return ids !== undefined && !ids.open.includes(ids.own);
+}
+
+/**
+ * Prisma prepares every statement, which MySQL cannot do for `savepoint`, and lets those of other tasks come in between. An empty nested
+ * transaction therefore serves as the probe, and the insert fails if the statement before it may have been a deadlock.
+ */
+class PrismaSession implements MySqlSession {
+  readonly query: Query;
+  readonly #tx: Transaction;
+
+  constructor(tx: Transaction, query: Query) {
+    this.query = query;
+    this.#tx = tx;
+  }
+
+  async select(select: Sql): Promise<unknown> {
+    await this.#probe();
+    return this.query(...select);
+  }
+
+  async insert(table: string, messages: Values[]): Promise<void> {
+    await this.query('set @outboxd_last_insert_id = last_insert_id()', []);
+    for (let isInserted = false; !isInserted; ) isInserted = await this.#tryInsert(table, messages);
+    await this.query('do last_insert_id(@outboxd_last_insert_id)', []);
+  }
+
+  /** `row_count()` is negative after an error, but also after another task's select, so only the next probe can tell which it was. */
+  async #tryInsert(table: string, messages: Values[]): Promise<boolean> {
+    const isProbed = await this.#probe();
+    try {
+      await this.query(...guardedInsert(table, messages, isProbed ? 'row_count() < 0 /*M! and false */' : 'false'));
+      return true;
+    } catch (error) {
+      if (!isStoppedByGuard(error)) throw error;
+      if (isProbed) return false;
+      throw noTransaction(WHERE);
+    }
+  }
+
+  /** Throws outside a transaction. Returns false if no transaction can be nested here. */
+  async #probe(): Promise<boolean> {
+    if (hasEnded(this.#tx)) throw noTransaction(WHERE);
+    const ids = scopes(this.#tx);
+    if (!this.#tx.$transaction || !ids || ids.open.at(-1) !== ids.own) return false;
+    try {
+      await this.#tx.$transaction(async () => {});
+      return true;
+    } catch (error) {
+      throw hasCode(error, ER_SAVEPOINT_DOES_NOT_EXIST) ? noTransaction(WHERE) : error;
+    }
+  }
+}

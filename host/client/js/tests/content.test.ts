@@ -1,0 +1,90 @@
+/** Content that JSON or a typo would silently lose either arrives or causes one warning. */
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { runInNewContext } from 'node:vm';
+import { type NodeSqliteDatabase, type PublishOptions, publish, publishMany } from 'outboxd-client';
+
+/** A database that records the rows it is sent, and the warnings of the test. */
+function recorder(context: TestContext) {
+  const rows: { id: string; payload: string; headers: unknown }[] = [];
+  const warnings: string[] = [];
+  context.mock.method(process, 'emitWarning', (message: string) => warnings.push(message));
+  const all = (json = '') => rows.slice(rows.length, rows.push(...JSON.parse(json)));
+  const database: NodeSqliteDatabase = { isTransaction: true, prepare: () => ({ all }) };
+  return { database, rows, warnings };
+}
+
+class Ping {}
+
+class Money {
+  readonly #cents = 7;
+
+  get cents(): number {
+    return this.#cents;
+  }
+}
+
+const PAYLOADS: [payload: unknown, json: string, warning?: RegExp][] = [
+  [{ tags: new Set(['a', new Set([1])]) }, '{"tags":["a",[1]]}'],
+  [new Map().set('__proto__', new Map([[7, true]])), '{"__proto__":{"7":true}}'],
+  [runInNewContext('[new Map([["other", new Set(["realm"])]])]'), '[{"other":["realm"]}]'],
+  [runInNewContext('new Uint8Array([91, 55, 93])'), '[7]'],
+  [
+    { at: new Date(0), absent: undefined, none: null, ping: new Ping() },
+    '{"at":"1970-01-01T00:00:00.000Z","none":null,"ping":{}}',
+  ],
+  ['[not JSON', '"[not JSON"'],
+  ['42', '"42"'],
+  ['{"a":1}', String.raw`"{\"a\":1}"`, /^the payload is a string that contains JSON, so it is encoded twice; pass the value/],
+  [{ user: Promise.resolve() }, '{"user":{}}', /^the payload's field "user" is of type Promise, and is written as {}; await it$/],
+  [{ pattern: /a/ }, '{"pattern":{}}', /"pattern" is of type RegExp, and is written as {}; convert it to plain data$/],
+  [{ keys: new Map().keys() }, '{"keys":{}}', /"keys" is of type .*, and is written as {}/],
+  [{ price: new Money() }, '{"price":{}}', /"price" is of type Money, and is written as {}/],
+  [Object.assign(new Error('lost'), { code: 7 }), '{"code":7}', /^the payload is an Error, and is written without its message/],
+  [{ at: new Date('never') }, '{"at":null}', /"at" is an invalid Date, and is written as null/],
+  [[1, undefined], '[1,null]', /"1" is undefined in an array, and is written as null/],
+  [{ total: () => 7 }, '{}', /"total" is a function, which JSON leaves out/],
+];
+
+for (const [payload, json, warning] of PAYLOADS) {
+  test(`a payload is written as ${json}, with ${warning ? 'one warning' : 'no warning'}`, (context) => {
+    const { database, rows, warnings } = recorder(context);
+
+    publish(database, 'orders.created', payload);
+    publish(database, 'orders.created', payload);
+
+    assert.equal(rows[0]?.payload, json);
+    assert.equal(warnings.length, warning ? 1 : 0, warnings.join());
+    if (warning) assert.match(String(warnings[0]), warning);
+  });
+}
+
+test('headers may be a Map or Headers', (context) => {
+  const { database, rows } = recorder(context);
+
+  publish(database, 'orders.created', 1, { headers: new Map([['tenant', 'a']]) });
+  publish(database, 'orders.created', 1, { headers: new Headers({ tenant: 'b' }) });
+
+  assert.deepEqual(
+    rows.map((row) => row.headers),
+    [{ tenant: 'a' }, { tenant: 'b' }],
+  );
+});
+
+test('each ignored option causes one warning', (context) => {
+  const { database, rows, warnings } = recorder(context);
+  const message = { topic: 'orders.created', payload: 1, table: 'other' };
+
+  publish(database, 'orders.created', 1, { dedup_key: 'k', delay: 5, key: 'k' } as PublishOptions);
+  publish(database, 'orders.created', 1, 'customer-9' as never);
+  publishMany(database, [message, message], { key: 'k' } as PublishOptions);
+
+  assert.equal(rows.length, 4);
+  assert.deepEqual(warnings, [
+    'publish ignores the unknown option "dedup_key"; did you mean "dedupKey"?',
+    'publish ignores the unknown option "delay"; did you mean "delayMs"?',
+    'publish ignores options of type string; pass an object',
+    'publishMany ignores the unknown option "key"; it takes table, payloadMax',
+    'a message of publishMany ignores the unknown option "table"; it takes topic, payload, key, headers, delayMs, expiresMs, dedupKey, id',
+  ]);
+});

@@ -1,0 +1,120 @@
+/** A publish that shares its connection with other tasks, as in `Promise.all`. */
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { test } from 'node:test';
+import { Invalid, type NewMessage, publish, publishMany } from 'outboxd-client';
+import { administer, deadlock, insertOrders, messagesOf } from './databases.js';
+import { DRIVERS, onEveryDriver, type Transaction } from './stages.js';
+
+const FAILURE = new Error('another task fails');
+
+const CALLS: Record<string, (topic: string) => NewMessage[]> = {
+  'a message with a dedup key': (topic) => [{ topic, payload: 1, dedupKey: 'k' }],
+  'messages in several inserts': (topic) => Array.from({ length: 1001 }, () => ({ topic, payload: 1 })),
+};
+
+for (const [name, messages] of Object.entries(CALLS)) {
+  onEveryDriver(
+    `a nested transaction that fails during the publish leaves nothing of ${name}`,
+    async (stage, topic) => {
+      await stage.transaction(async (outer) => {
+        let publishing: Promise<unknown> | undefined;
+        const nested = outer.transaction(async (tx) => {
+          publishing = publishMany(tx.connection, messages(topic)).catch(() => {});
+          throw FAILURE;
+        });
+        await assert.rejects(nested as Promise<unknown>, FAILURE);
+        await publishing;
+        await publish(outer.connection, topic, 2);
+      });
+
+      assert.deepEqual(await messagesOf(stage.database, topic), [2]);
+    },
+    ['concurrency', 'nesting', 'ordered_dispatch'],
+  );
+}
+
+onEveryDriver(
+  'concurrent publishes are written in the order of the calls',
+  async (stage, topic) => {
+    await stage.transaction(({ connection }) =>
+      Promise.all([1, 2, 3, 4].map((n) => publish(connection, topic, n, { dedupKey: n % 2 ? String(n) : undefined }))),
+    );
+
+    const order = stage.database === 'sqlite' ? 'rowid' : 'seq';
+    const payloads = await administer(stage.database, `select payload from outbox where topic = '${topic}' order by ${order}`);
+    assert.deepEqual(payloads.map(Number), [1, 2, 3, 4]);
+  },
+  ['concurrency', 'ordered_dispatch'],
+);
+
+onEveryDriver(
+  'publishes succeed between the statements of other tasks',
+  async (stage, topic) => {
+    await stage.transaction(async (tx) => {
+      const task = async (n: number) => {
+        for (let selects = 0; selects < n; selects++) await tx.sql('select 1');
+        await publish(tx.connection, topic, n, { dedupKey: n % 2 ? String(n) : undefined });
+        await tx.sql(insertOrders(topic, n));
+      };
+      await Promise.all([0, 1, 2, 3, 4, 5].map(task));
+    });
+
+    assert.deepEqual(await messagesOf(stage.database, topic), [0, 1, 2, 3, 4, 5]);
+  },
+  ['concurrency'],
+);
+
+for (const [name, driver] of Object.entries(DRIVERS).filter(([, each]) => each.database === 'mysql')) {
+  test(`a deadlock of another task leaves no message, whenever it comes: ${name}`, async (context) => {
+    const stage = await driver.open();
+    context.after(() => stage.close());
+    for (let selects = 0; selects < 5; selects++) {
+      const topic = `deadlock.${randomUUID()}`;
+
+      const ended = stage.transaction(async (tx) => {
+        await tx.sql(insertOrders(topic, 1));
+        let publishing: Promise<unknown> | undefined;
+        await deadlock(topic, async (sql) => {
+          publishing = publish(tx.connection, topic, 1).catch(() => {});
+          for (let count = 0; count < selects; count++) await tx.sql('select 1');
+          await tx.sql(sql);
+        });
+        await publishing;
+        throw FAILURE;
+      });
+
+      await assert.rejects(ended as Promise<unknown>, FAILURE);
+      assert.deepEqual(await messagesOf('mysql', topic), []);
+    }
+  });
+}
+
+for (const name of ['pg, a client', 'mysql2, a connection of a pool']) {
+  test(`a publish keeps its place between queued statements: ${name}`, async (context) => {
+    const stage = await DRIVERS[name]?.open();
+    assert.ok(stage);
+    context.after(() => stage.close());
+
+    await stage.transaction((tx) => Promise.all([publish(tx.connection, 'queued', 1), tx.sql('commit')]));
+    const late = stage.transaction((tx) => Promise.all([tx.sql('rollback'), publish(tx.connection, 'queued', 2)]));
+
+    await assert.rejects(
+      late as Promise<unknown>,
+      (error) => error instanceof Invalid && /^no transaction is open/.test(error.message),
+    );
+    assert.deepEqual(await messagesOf(stage.database, 'queued'), [1]);
+  });
+}
+
+test('a nested transaction of Prisma is refused after its end', async (context) => {
+  const stage = await DRIVERS['Prisma on PostgreSQL']?.open();
+  assert.ok(stage);
+  context.after(() => stage.close());
+
+  await stage.transaction(async (outer) => {
+    const ended = (await outer.transaction((tx) => tx)) as Transaction;
+
+    assert.throws(() => publish(ended.connection, 'ended', 1), Invalid);
+  });
+});

@@ -12,13 +12,14 @@ from datetime import timedelta
 from uuid import UUID
 
 from . import drivers
-from .errors import DedupKeyUnsettled, Invalid, PublishError
+from .errors import DedupKeyUnsettled, DoubleEncodingWarning, Invalid, PublishError
 from .flow import Insertion, Plan, Published
 from .message import PAYLOAD_BYTES_MAX_DEFAULT, NewMessage
 
 __all__ = [
     "PAYLOAD_BYTES_MAX_DEFAULT",
     "DedupKeyUnsettled",
+    "DoubleEncodingWarning",
     "Insertion",
     "Invalid",
     "NewMessage",

@@ -11,6 +11,10 @@ class Invalid(PublishError):
     """The message, the table's name or the connection cannot be used. The text says why, and what to do."""
 
 
+class DoubleEncodingWarning(UserWarning):
+    """The payload is a `str` that contains a JSON object or array, so the receiver gets a string and not that value."""
+
+
 class DedupKeyUnsettled(PublishError):
     """Each time, the row that held the dedup key was deleted before it could be looked up. Try the transaction again."""
 
@@ -24,3 +28,21 @@ def id_taken(id: str) -> Invalid:
     return Invalid(
         f"the id {id} is taken by another message; give each an id of its own, and a dedup key to what may be published twice"
     )
+
+
+def no_transaction(where: str) -> Invalid:
+    return Invalid(f"no transaction is open: write your rows and publish {where}")
+
+
+def transaction_ended() -> Invalid:
+    return Invalid(
+        "no transaction is open: a rollback, a deadlock or an implicit commit has ended it; roll back and run it again"
+    )
+
+
+def has_code(error: BaseException | None, code: int | str) -> bool:
+    """Whether an error has this MySQL error number or SQLSTATE. Looks through the wrappers of SQLAlchemy and Django."""
+    if error is None:
+        return False
+    codes = (*(getattr(error, name, None) for name in ("errno", "sqlstate", "pgcode")), *error.args[:1])
+    return code in codes or has_code(error.__cause__, code)

@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import Any, TypeVar
 from uuid import UUID
 
-from .errors import DedupKeyUnsettled, Invalid, id_taken, quoted
+from .errors import DedupKeyUnsettled, Invalid, has_code, id_taken, no_transaction, quoted
 from .ids import new_id
 from .message import NewMessage, checked
 from .statements import Placeholders, Statements, statements
@@ -18,6 +18,8 @@ BATCH_CHARACTERS = 8 << 20
 
 # The row that holds a dedup key may be deleted between insert and look-up. Both are then tried again, up to 10 times.
 TRIES_MAX = 10
+
+_NO_ACTIVE_SQL_TRANSACTION = "25P01"
 
 
 class Insertion(StrEnum):
@@ -67,14 +69,16 @@ class Plan:
         rows = [checked(message, message.id or new_id(), payload_max) for message in messages]
         return cls(rows, own_ids, table)
 
-    def flow(self, database: str, placeholders: Placeholders) -> Flow:
+    def flow(self, database: str, placeholders: Placeholders, *, autocommit: bool = False) -> Flow:
         """Publishes on PostgreSQL or SQLite, with parameters as its driver writes them."""
-        sql = statements(database, placeholders, self.table)
+        sql = statements(database, placeholders, self.table, autocommit=autocommit)
         published: list[Published] = []
         for batch in _batches(self.rows):
             inserted = yield from _insert(sql, batch)
             for row in batch:
                 if row["id"] in inserted:
+                    # A second message of the batch with the same id was not inserted.
+                    inserted.remove(row["id"])
                     published.append(Published(UUID(row["id"]), Insertion.INSERTED))
                 else:
                     published.append((yield from self._not_inserted(sql, row)))
@@ -82,10 +86,11 @@ class Plan:
 
     def _not_inserted(self, sql: Statements, row: Row) -> Steps[Published]:
         """Finds who holds the dedup key. A statement of its own: the insert's snapshot may not see the other row."""
-        for _ in range(TRIES_MAX):
+        for attempt in range(TRIES_MAX):
             if row["dedup_key"] is not None:
                 holders = yield sql.duplicate_of, (row["dedup_key"], row["topic"])
-                if holders:
+                # A holder in another topic only counts once the insert has failed again: ours may just have been deleted.
+                if holders and (as_text(holders[0][1]) == row["topic"] or attempt > 0):
                     return Published(UUID(as_text(holders[0][0])), Insertion.DUPLICATE)
             if row["id"] in self.own_ids and (yield sql.same_id, (row["id"],)):
                 raise id_taken(row["id"])
@@ -125,7 +130,12 @@ async def run_async(flow: Flow, execute: Callable[[str, tuple[str, ...]], Awaita
 
 
 def _insert(sql: Statements, rows: list[Row]) -> Steps[set[str]]:
-    inserted = yield sql.publish, (json.dumps(rows, ensure_ascii=False),)
+    try:
+        inserted = yield sql.publish, (json.dumps(rows, ensure_ascii=False),)
+    except Exception as error:
+        if has_code(error, _NO_ACTIVE_SQL_TRANSACTION):
+            raise no_transaction("inside one") from error
+        raise
     return {as_text(id) for (id,) in inserted}
 
 

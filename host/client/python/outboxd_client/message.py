@@ -1,13 +1,12 @@
 """A message to publish, and its checks."""
 
-import json
 from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass
 from datetime import timedelta
-from typing import NoReturn
 from uuid import UUID
 
 from .errors import Invalid, quoted
+from .payload import payload_text
 
 PAYLOAD_BYTES_MAX_DEFAULT = 1 << 20
 
@@ -58,31 +57,6 @@ def checked(message: NewMessage, id: UUID, payload_max: int) -> dict[str, object
     }
 
 
-def payload_text(payload: object, payload_max: int) -> str:
-    """The payload as JSON text of at most `payload_max` bytes."""
-    try:
-        if isinstance(payload, bytes):
-            text = payload.decode()
-            json.loads(text, parse_constant=_no_number, parse_int=str, parse_float=str)
-        else:
-            text = json.dumps(payload, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
-        size = len(text.encode())
-    except (TypeError, ValueError) as error:
-        raise Invalid(f"the payload is not JSON: {error}") from error
-    except RecursionError as error:
-        raise Invalid("the payload is not JSON that can be read: it is nested too deeply") from error
-    if size > payload_max:
-        raise Invalid(
-            f"the payload has {size} bytes, more than the {payload_max} that are allowed; "
-            "store the data elsewhere and publish a reference to it"
-        )
-    return text
-
-
-def _no_number(constant: str) -> NoReturn:
-    raise ValueError(f"{constant} is no number")
-
-
 def _check_text(field: str, text: object, *, shown: bool = True) -> str:
     if not isinstance(text, str):
         raise Invalid(f"the {field} is {_kind(text)}; pass a str")
@@ -90,10 +64,10 @@ def _check_text(field: str, text: object, *, shown: bool = True) -> str:
     if "\0" in text:
         raise Invalid(f"{what} contains a NUL")
     try:
-        text.encode()
+        # The result is a plain str: drivers would send the name of an enum member, not its value.
+        return text.encode().decode()
     except UnicodeEncodeError:
         raise Invalid(f"{what} contains half a character (a lone surrogate)") from None
-    return text
 
 
 def _milliseconds(field: str, duration: timedelta | None) -> int | None:

@@ -9,10 +9,11 @@ Texts travel in base64, so that the connection's character set and its `sql_mode
 import json
 from base64 import b64encode
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import NamedTuple
 from uuid import UUID
 
-from .errors import Invalid, id_taken
+from .errors import Invalid, has_code, id_taken
 from .flow import BATCH_MAX, Flow, Insertion, Plan, Published, Row, Steps, as_text
 from .statements import Placeholders
 from .table import table_parts
@@ -28,7 +29,7 @@ INSERT_BYTES_MAX = 1 << 20
 _ROW_BYTES = 600
 
 _ER_DUP_ENTRY = 1062
-_ER_SP_DOES_NOT_EXIST = 1305
+ER_LOCK_DEADLOCK = 1213
 
 
 class _Values(NamedTuple):
@@ -43,21 +44,30 @@ class _Values(NamedTuple):
         return _ROW_BYTES + sum(map(len, self.parameters))
 
 
-def flow(plan: Plan, placeholders: Placeholders, outside: Invalid | None) -> Flow:
-    """Publishes, or raises `outside` if the server knows of no open transaction. With None the server is not asked."""
+def flow(plan: Plan, placeholders: Placeholders, check_transaction: Steps[None]) -> Flow:
+    """Publishes after `check_transaction` has passed, and leaves `LAST_INSERT_ID()` as it was."""
     place = placeholders.places[0]
     table = placeholders.escape(".".join(f"`{part.replace('`', '``')}`" for part in table_parts(plan.table) if part))
     messages = [_values(row, place) for row in plan.rows]
-    if outside is not None:
-        yield from _check_transaction(outside)
+    yield from check_transaction
     yield from _check_size(max((each.size for each in messages), default=0))
 
+    yield "set @outboxd_last_insert_id = last_insert_id()", ()
+    restore = "do last_insert_id(@outboxd_last_insert_id)", ()
     published: list[Published] = []
-    for batch in _batches(plan, messages):
-        if _may_be_taken(plan, batch[0].row):
-            published.append((yield from _insert_if_free(table, place, batch[0])))
-        else:
-            published += yield from _insert(table, batch)
+    try:
+        for batch in _batches(plan, messages):
+            if _may_be_taken(plan, batch[0].row):
+                published.append((yield from _insert_if_free(table, place, batch[0])))
+            else:
+                published += yield from _insert(table, batch)
+    except Exception as error:
+        # After a deadlock there are no rows left to refer to, and a statement would hide it from the next publish.
+        if not has_code(error, ER_LOCK_DEADLOCK):
+            with suppress(Exception):
+                yield restore
+        raise
+    yield restore
     return published
 
 
@@ -75,17 +85,6 @@ def _values(row: Row, place: str) -> _Values:
     ]
     sql = ", ".join("null" if value is None else column for column, value in columns)
     return _Values(row, f"({sql})", [str(value) for _, value in columns if value is not None])
-
-
-def _check_transaction(outside: Invalid) -> Steps[None]:
-    """A savepoint outlives its statement only within a transaction."""
-    yield "savepoint outboxd_publish", ()
-    try:
-        yield "release savepoint outboxd_publish", ()
-    except Exception as error:
-        if _is_error(error, _ER_SP_DOES_NOT_EXIST):
-            raise outside from None
-        raise
 
 
 def _check_size(size: int) -> Steps[None]:
@@ -123,35 +122,50 @@ def _insert(table: str, batch: list[_Values]) -> Flow:
 
 
 def _insert_if_free(table: str, place: str, message: _Values) -> Steps[Published]:
-    select = (
-        f"select hex(id) from {table} force index (dedup) where topic = from_base64({place}) and dedup_key = from_base64({place})"
-    )
-    if holder := (yield from _holder(select, message.row)):
-        return holder
+    dedup_key = message.row["dedup_key"]
+    text = f"from_base64({place})"
+    by_dedup_key = f"from {table} as holder force index (dedup) where topic = {text} and dedup_key = {text}"
+    names = (_base64(message.row["topic"]), _base64(dedup_key or ""))
+    if dedup_key is not None:
+        for id, seq in (yield f"select hex(id), {_lockable_seq(table)} {by_dedup_key} limit 1", names):
+            if (yield from _still_exists(table, place, as_text(id), seq and as_text(seq))):
+                return Published(UUID(as_text(id)), Insertion.DUPLICATE)
     try:
         return (yield from _insert(table, [message]))[0]
     except Exception as error:
-        if not _is_error(error, _ER_DUP_ENTRY):
+        if not has_code(error, _ER_DUP_ENTRY):
             raise
-    # Only a locking read sees a row that is newer than the transaction's snapshot.
-    if holder := (yield from _holder(f"{select} lock in share mode", message.row)):
-        return holder
+    if dedup_key is not None:
+        # Only a locking read sees a row that is newer than the transaction's snapshot.
+        for (id,) in (yield f"select hex(id) {by_dedup_key} lock in share mode", names):
+            return Published(UUID(as_text(id)), Insertion.DUPLICATE)
     raise id_taken(message.row["id"])
 
 
-def _holder(select: str, row: Row) -> Steps[Published | None]:
-    if row["dedup_key"] is None:
-        return None
-    found = yield select, (_base64(row["topic"]), _base64(row["dedup_key"]))
-    return Published(UUID(as_text(found[0][0])), Insertion.DUPLICATE) if found else None
+def _lockable_seq(table: str) -> str:
+    """An expression for the `seq` of `holder`, or null if `_still_exists` should lock its primary key instead.
+
+    A lock on the index `published` blocks neither publishers nor the relay, except on a deleted last entry, where it blocks all
+    publishers. A lock on the primary key postpones that one message, so it is not used for one that is 10 seconds overdue.
+    """
+    return (
+        f"if(exists (select 1 from {table} as later force index (published) where later.seq > holder.seq) "
+        "or (state = 'pending' and available_at < utc_timestamp(6) - interval 10 second), cast(seq as char), null)"
+    )
+
+
+def _still_exists(table: str, place: str, id: str, seq: str | None) -> Steps[bool]:
+    """Whether a message in the transaction's snapshot is still in the table, which only a locking read can tell.
+
+    Locking through the index `dedup` would take gap locks that block other publishers.
+    """
+    if seq is not None:
+        select = f"select 1 from {table} force index (published) where seq = cast({place} as signed) limit 1"
+        return bool((yield f"{select} lock in share mode", (seq,)))
+    # MariaDB's snapshot isolation would fail this read if a relay has claimed the message since.
+    select = f"select 1 from {table} force index (primary) where id = unhex({place}) lock in share mode"
+    return bool((yield f"/*M!110602 set statement innodb_snapshot_isolation = off for */ {select}", (id,)))
 
 
 def _base64(text: str) -> str:
     return b64encode(text.encode()).decode()
-
-
-def _is_error(error: BaseException | None, number: int) -> bool:
-    """Looks through the errors in which SQLAlchemy and Django wrap the driver's."""
-    if error is None:
-        return False
-    return number in (getattr(error, "errno", None), *error.args[:1]) or _is_error(error.__cause__, number)

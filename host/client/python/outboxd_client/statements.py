@@ -34,11 +34,18 @@ class Statements(NamedTuple):
     """Inserts a JSON array of rows, whose payloads are texts. Skips rows whose dedup key or id is taken; returns the ids of the
     others."""
     duplicate_of: str
-    """Returns the id of the message that holds a dedup key. Parameters: dedup key, topic. An adopted table may have dedup keys
-    that are unique without the topic."""
+    """Returns the id and topic of the message that holds a dedup key. Parameters: dedup key, topic. An adopted table may have
+    dedup keys that are unique without the topic."""
     same_id: str
     """Returns the id if a message has it."""
 
+
+# Arms the table's deferred trigger `outboxd_alone`, which fails an insert that is a transaction of its own.
+_GUARD = """where (
+    select case when pg_current_xact_id_if_assigned() is null
+        then set_config('outboxd.published_first_at', cast(statement_timestamp() as text), true) is not null
+        else true end
+)"""
 
 _TEMPLATES = {
     "postgresql": Statements(
@@ -50,11 +57,12 @@ select
     now() + n.expires_ms * interval '1 millisecond'
 from json_to_recordset(cast(cast({first} as text) as json))
     as n (id uuid, topic text, key text, payload text, headers jsonb, dedup_key text, delay_ms bigint, expires_ms bigint)
+{guard}
 on conflict do nothing
 returning cast(id as text)
 """,
         duplicate_of="""
-select cast(id as text) from {table} where dedup_key = {first} order by topic = {second} desc limit 1
+select cast(id as text), topic from {table} where dedup_key = {first} order by topic = {second} desc limit 1
 """,
         same_id="select cast(id as text) from {table} where id = cast(cast({first} as text) as uuid)",
     ),
@@ -76,15 +84,18 @@ where true
 on conflict do nothing
 returning id
 """,
-        duplicate_of="select id from {table} where dedup_key = {first} order by topic = {second} desc limit 1",
+        duplicate_of="select id, topic from {table} where dedup_key = {first} order by topic = {second} desc limit 1",
         same_id="select id from {table} where id = {first}",
     ),
 }
 
 
 @lru_cache
-def statements(database: str, placeholders: Placeholders, table: str) -> Statements:
-    """The statements for a database, named as SQLAlchemy and Django do."""
+def statements(database: str, placeholders: Placeholders, table: str, *, autocommit: bool = False) -> Statements:
+    """The statements for a database, named as SQLAlchemy and Django do.
+
+    Pass `autocommit` if the insert could reach PostgreSQL outside a transaction despite the driver's check. It then fails there.
+    """
     if database not in _TEMPLATES:
         raise Invalid(f"this is a connection to {database}; outboxd keeps its table in PostgreSQL, MySQL, MariaDB or SQLite")
     schema, name = table_parts(table)
@@ -92,4 +103,5 @@ def statements(database: str, placeholders: Placeholders, table: str) -> Stateme
     path = (schema or "public", name) if database == "postgresql" else ("main", name)
     written = placeholders.escape(".".join('"' + part.replace('"', '""') + '"' for part in path))
     first, second = placeholders.places
-    return Statements(*(template.format(table=written, first=first, second=second) for template in _TEMPLATES[database]))
+    names = {"table": written, "first": first, "second": second, "guard": _GUARD if autocommit else ""}
+    return Statements(*(template.format(**names) for template in _TEMPLATES[database]))

@@ -30,3 +30,12 @@ def orders() -> None:
         postgres.execute("create table orders (id bigint primary key)")
     with sqlite3.connect(os.environ["SQLITE_FILE"]) as sqlite:
         sqlite.execute("create table orders (id integer primary key)")
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Lists the conformance scenarios that cannot be expressed on some drivers, with the reasons."""
+    from conformance import left_out
+
+    terminalreporter.section("conformance scenarios that do not apply")
+    for (scenario, reason), drivers in left_out().items():
+        terminalreporter.line(f"{scenario}: {len(drivers)} drivers, such as {drivers[0]}. {reason}")

@@ -1,4 +1,4 @@
-"""What every driver keeps: a message and its order are there together, or neither is."""
+"""A message has the same content through every driver. `test_conformance.py` covers transactions."""
 
 import asyncio
 import os
@@ -15,22 +15,20 @@ from outboxd_client import Insertion, Invalid, NewMessage
 ORDERS = count(1)
 
 
-class Crash(Exception):
-    """The application fails after it published."""
-
-
 def on_every_driver(test: Callable[[Stage], Awaitable[None]]) -> Callable[[str], None]:
     """Runs a test once a driver."""
 
     def run(driver: str) -> None:
         async def on_stage() -> None:
-            async with DRIVERS[driver]() as stage:
+            async with DRIVERS[driver].open() as stage:
                 await test(stage)
 
         asyncio.run(on_stage())
 
     run.__name__ = test.__name__
-    return pytest.mark.parametrize("driver", DRIVERS)(run)
+    # An ORM sends the same statements for a connection as for a session, and autocommit changes no content.
+    drivers = [name for name in DRIVERS if "_connection_" not in name and "no_autocommit" not in name]
+    return pytest.mark.parametrize("driver", drivers)(run)
 
 
 def new_topic() -> str:
@@ -66,27 +64,6 @@ async def test_a_payload_arrives_byte_for_byte(stage: Stage) -> None:
 
 
 @on_every_driver
-async def test_a_rolled_back_transaction_leaves_no_message(stage: Stage) -> None:
-    topic = new_topic()
-    with pytest.raises(Crash):
-        async with stage.begin():
-            await stage.write_order(next(ORDERS))
-            await stage.publish(topic, 1)
-            raise Crash
-
-    assert outboxd(stage, "messages", "list", "--topic", topic) == []
-
-
-@on_every_driver
-async def test_publishing_outside_a_transaction_is_refused(stage: Stage) -> None:
-    topic = new_topic()
-    with pytest.raises(Invalid, match="^no transaction is open: write your rows and publish (inside|after) "):
-        await stage.publish(topic, 1)
-
-    assert outboxd(stage, "messages", "list", "--topic", topic) == []
-
-
-@on_every_driver
 async def test_many_messages_keep_their_order_and_answer_duplicates(stage: Stage) -> None:
     topic = new_topic()
     table = os.environ["MYSQL_ODD_TABLE" if stage.database == MYSQL_URL else "ODD_TABLE"]
@@ -111,3 +88,6 @@ async def test_an_id_that_is_taken_is_refused(stage: Stage) -> None:
         assert (await stage.publish(new_topic(), 1, id=id)).id == id
         with pytest.raises(Invalid, match=f"the id {id} is taken by another message"):
             await stage.publish(new_topic(), 2, id=id)
+        twice = NewMessage(new_topic(), 3, id=uuid4())
+        with pytest.raises(Invalid, match=f"the id {twice.id} is taken by another message"):
+            await stage.publish_many([twice, twice])

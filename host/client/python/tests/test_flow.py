@@ -1,6 +1,8 @@
 """The statements that a publish sends, with a database that is played."""
 
 import json
+from collections.abc import Iterator
+from uuid import uuid4
 
 import pytest
 
@@ -28,3 +30,12 @@ def test_an_insert_takes_no_more_than_it_can_hold() -> None:
     run(Plan.of([small] * 1500 + [large] * 9, "outbox", 2 << 20).flow("postgresql", DOLLAR), execute)
 
     assert batches == [1000, 508, 1]
+
+
+def test_a_dedup_key_of_another_topic_is_no_duplicate_when_the_holder_was_just_deleted() -> None:
+    plan = Plan.of([NewMessage("orders.created", 1, dedup_key="order-7")], "outbox", 100)
+    results: Iterator[Rows] = iter([[], [(str(uuid4()), "orders.paid")], [(plan.rows[0]["id"],)]])
+
+    [published] = run(plan.flow("postgresql", DOLLAR), lambda _sql, _values: next(results))
+
+    assert published.insertion == "inserted"

@@ -9,7 +9,7 @@ import pymysql
 import pytest
 from stages import MYSQL_LOGIN
 
-from outboxd_client import Insertion, Invalid, NewMessage, Published, publish, publish_many
+from outboxd_client import Insertion, Invalid, NewMessage, publish, publish_many
 
 
 def connected() -> Iterator[pymysql.Connection]:
@@ -26,14 +26,6 @@ def first_row(connection: pymysql.Connection, sql: str, *values: object) -> Any:
     with connection.cursor() as cursor:
         cursor.execute(sql, values)
         return cursor.fetchone()
-
-
-def test_a_duplicate_of_a_message_newer_than_the_snapshot_is_found(mine: pymysql.Connection, other: pymysql.Connection) -> None:
-    first_row(mine, "select count(*) from outbox")
-    first = publish(other, "newer", 1, dedup_key="k")
-    other.commit()
-
-    assert publish(mine, "newer", 2, dedup_key="k") == Published(first.id, Insertion.DUPLICATE)
 
 
 def test_an_open_transaction_with_a_duplicate_holds_no_publisher_up(mine: pymysql.Connection, other: pymysql.Connection) -> None:

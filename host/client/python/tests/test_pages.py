@@ -62,7 +62,7 @@ def test_the_page_on_publishing_places_an_order(comment: str, driver: str, order
     number = randint(1 << 20, (1 << 31) - 1)
 
     async def placed() -> Stage:
-        async with DRIVERS[driver]() as stage:
+        async with DRIVERS[driver].open() as stage:
             # Django's is global.
             answer = names["place_order"](*([] if driver == "django_postgres" else [stage.connection]), number)
             if inspect.isawaitable(answer):

@@ -2,6 +2,8 @@
 
 import threading
 from collections.abc import Callable
+from contextlib import closing
+from enum import Enum
 from uuid import uuid4
 
 import psycopg
@@ -47,3 +49,34 @@ def test_a_role_with_the_documented_rights_publishes() -> None:
 
     with psycopg.connect(POSTGRES_URL, user=role) as connection, connection.transaction():
         assert publish(connection, "orders.created", 1, key="customer-7").insertion == "inserted"
+
+
+def test_a_pipeline_publishes_only_inside_a_transaction() -> None:
+    topic = str(uuid4())
+    with closing(psycopg.connect(POSTGRES_URL, autocommit=True)) as connection:
+        with connection.pipeline(), connection.transaction():
+            publish(connection, topic, 1)
+        # The insert fails when the pipeline ends.
+        with pytest.raises(psycopg.Error), connection.pipeline():
+            connection.execute("select 1")
+            publish(connection, topic, 2)
+
+    with psycopg.connect(POSTGRES_URL) as connection:
+        assert connection.execute("select payload from outbox where topic = %s", [topic]).fetchall() == [(1,)]
+
+
+def test_a_transaction_with_immediate_constraints_may_publish_first() -> None:
+    with psycopg.connect(POSTGRES_URL) as connection:
+        connection.execute("set constraints all immediate")
+
+        assert publish(connection, "orders.created", 1).insertion == "inserted"
+
+
+def test_members_of_an_enum_count_by_their_value() -> None:
+    class Name(str, Enum):  # noqa: UP042
+        CREATED = "enum.created"
+
+    with psycopg.connect(POSTGRES_URL) as connection, connection.transaction():
+        first = publish(connection, "enum.created", 1, dedup_key="enum.created")
+
+        assert publish(connection, Name.CREATED, 2, dedup_key=Name.CREATED) == Published(first.id, Insertion.DUPLICATE)

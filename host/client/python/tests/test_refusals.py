@@ -31,7 +31,7 @@ ASYNC_ENGINE = create_async_engine(f"postgresql+asyncpg://{SQLALCHEMY_QUERY}")
 @pytest.mark.parametrize("driver", DRIVERS)
 def test_the_function_for_the_other_kind_of_connection_is_refused(driver: str) -> None:
     async def on_stage() -> None:
-        async with DRIVERS[driver]() as stage, stage.begin():
+        async with DRIVERS[driver].open() as stage, stage.begin():
             if stage.is_async:
                 with pytest.raises(Invalid, match="is async: import publish and publish_many from outboxd_client.aio"):
                     publish(stage.connection, "orders.created", 1)
@@ -184,6 +184,8 @@ for _ in range(100_000):
         ),
         ({"payload": b"NaN"}, "the payload is not JSON: NaN is no number"),
         ({"payload": b"\xff"}, "the payload is not JSON: 'utf-8' codec can't decode byte 0xff in position 0: invalid start byte"),
+        ({"payload": [{"a": {1: "x", "1": "y"}}]}, 'two keys of a dict in the payload both become "1" in JSON; rename one'),
+        ({"payload": {None: 1, "null": 2}}, 'two keys of a dict in the payload both become "null" in JSON'),
         ({"payload": DEEP}, "the payload is not JSON that can be read: it is nested too deeply"),
         (
             {"payload": "ä" * 7, "payload_max": 15},

@@ -1,0 +1,65 @@
+"""Encodes a payload as JSON, and rejects or reports what would arrive changed."""
+
+import inspect
+import json
+import warnings
+from typing import NoReturn
+
+from .errors import DoubleEncodingWarning, Invalid, quoted
+
+
+def payload_text(payload: object, payload_max: int) -> str:
+    """The payload as JSON text of at most `payload_max` bytes."""
+    try:
+        if isinstance(payload, bytes):
+            text = payload.decode()
+            json.loads(text, parse_constant=_no_number, parse_int=str, parse_float=str)
+        else:
+            text = json.dumps(payload, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+            json.loads(text, object_pairs_hook=_check_keys, parse_int=str, parse_float=str)
+        size = len(text.encode())
+    except (TypeError, ValueError) as error:
+        raise Invalid(f"the payload is not JSON: {error}") from error
+    except RecursionError as error:
+        raise Invalid("the payload is not JSON that can be read: it is nested too deeply") from error
+    if size > payload_max:
+        raise Invalid(
+            f"the payload has {size} bytes, more than the {payload_max} that are allowed; "
+            "store the data elsewhere and publish a reference to it"
+        )
+    if isinstance(payload, str) and _is_object_or_array(payload):
+        warnings.warn(
+            "the payload is a str that contains JSON, and is published as one JSON string; "
+            "pass the value itself, or payload.encode() to publish the JSON as it is",
+            DoubleEncodingWarning,
+            stacklevel=_caller_level(),
+        )
+    return text
+
+
+def _no_number(constant: str) -> NoReturn:
+    raise ValueError(f"{constant} is no number")
+
+
+def _check_keys(pairs: list[tuple[str, object]]) -> None:
+    """JSON keys are strings, so 1 and "1" collide, and a receiver would keep only one of the values."""
+    seen: set[str] = set()
+    for key, _ in pairs:
+        if key in seen:
+            raise Invalid(f"two keys of a dict in the payload both become {quoted(key)} in JSON; rename one")
+        seen.add(key)
+
+
+def _is_object_or_array(text: str) -> bool:
+    try:
+        return text.lstrip().startswith(("{", "[")) and json.loads(text, parse_int=str) is not None
+    except (ValueError, RecursionError):
+        return False
+
+
+def _caller_level() -> int:
+    """The `stacklevel` that makes a warning point at the application's call."""
+    level, frame = 0, inspect.currentframe()
+    while frame is not None and frame.f_globals.get("__name__", "").partition(".")[0] == __package__:
+        level, frame = level + 1, frame.f_back
+    return level

@@ -3,13 +3,14 @@
 //! `insert ignore` would also skip a row that fails a check. An insert that meets a taken dedup key keeps locks until the commit, and
 //! on MySQL all other publishers wait for them. A message with a dedup key is therefore looked up first, and inserted alone.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
-use sqlx::{AssertSqlSafe, MySql, MySqlConnection, Transaction};
+use sqlx::mysql::MySqlDatabaseError;
+use sqlx::{AssertSqlSafe, MySql, MySqlConnection, Row as _, Transaction};
 use uuid::Uuid;
 
-use crate::publish::{OutboxDatabase, Row, sealed};
-use crate::{NewMessage, Outbox, PublishError};
+use crate::publish::{OutboxDatabase, Row, inserted, sealed};
+use crate::{Insertion, NewMessage, Outbox, PublishError, Published};
 
 /// The longest topic, key or dedup key that the table takes. Bytes.
 const NAME_BYTES_MAX: usize = 1000;
@@ -20,6 +21,9 @@ const INSERT_BYTES_MAX: usize = 1 << 20;
 
 /// The room for a message's id, its times and the protocol's own fields. Bytes.
 const ROW_BYTES: usize = 200;
+
+/// The server's error for a savepoint that does not exist.
+const SAVEPOINT_MISSING: u16 = 1305;
 
 impl sealed::Sealed for MySql {}
 
@@ -50,24 +54,14 @@ impl OutboxDatabase for MySql {
         transaction: &mut Transaction<'_, Self>,
         outbox: &Outbox,
         rows: &[Row<'_>],
-    ) -> Result<HashSet<Uuid>, sqlx::Error> {
-        let mut inserted = HashSet::new();
-        let mut rest = rows;
-        while let Some(Row { message, .. }) = rest.first() {
-            let (together, later) = rest.split_at(next_count(rest));
-            rest = later;
-            if let Some(dedup_key) = &message.dedup_key
-                && holder(transaction, &outbox.mysql.duplicate_of, &message.topic, dedup_key).await?.is_some()
-            {
-                continue;
-            }
-            match insert_together(transaction, outbox, together).await {
-                Ok(()) => inserted.extend(together.iter().map(|row| row.id)),
-                Err(sqlx::Error::Database(error)) if error.is_unique_violation() && message.dedup_key.is_some() => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(inserted)
+    ) -> Result<HashMap<Uuid, Published>, PublishError> {
+        // The transaction is borrowed, so no statement of the caller can end it between this check and the inserts.
+        let callers_insert_id = require_transaction(transaction).await?;
+        let published = insert_free(transaction, outbox, rows).await;
+        // Each insert generated a `seq`.
+        let restore = AssertSqlSafe(format!("do last_insert_id({callers_insert_id})"));
+        let restored = sqlx::raw_sql(restore).execute(&mut **transaction).await;
+        Ok(published.and_then(|published| restored.map(|_| published))?)
     }
 
     async fn duplicate_of(
@@ -76,13 +70,48 @@ impl OutboxDatabase for MySql {
         topic: &str,
         dedup_key: &str,
     ) -> Result<Option<Uuid>, sqlx::Error> {
-        let select = &outbox.mysql.duplicate_of;
-        match holder(transaction, select, topic, dedup_key).await? {
-            // Only a locking read sees a row that is newer than the transaction's snapshot.
-            None => holder(transaction, &format!("{select} lock in share mode"), topic, dedup_key).await,
-            found => Ok(found),
+        let query = sqlx::query_scalar(AssertSqlSafe(outbox.mysql.duplicate_of.clone()));
+        query.bind(topic.as_bytes()).bind(dedup_key.as_bytes()).fetch_optional(&mut **transaction).await
+    }
+}
+
+/// Fails if no transaction is open. Returns the session's `LAST_INSERT_ID()`.
+async fn require_transaction(connection: &mut MySqlConnection) -> Result<u64, PublishError> {
+    match sqlx::raw_sql(include_str!("sql/mysql/begin.sql")).fetch_all(connection).await {
+        Ok(rows) => Ok(rows.last().ok_or(sqlx::Error::RowNotFound)?.try_get(0)?),
+        Err(error) => {
+            let response = error.as_database_error().and_then(|error| error.try_downcast_ref::<MySqlDatabaseError>());
+            Err(match response.map(MySqlDatabaseError::number) {
+                Some(SAVEPOINT_MISSING) => PublishError::outside_transaction(),
+                _ => error.into(),
+            })
         }
     }
+}
+
+/// Inserts the rows whose dedup key is free. The results leave out a row whose key was taken after the caller's snapshot.
+async fn insert_free(
+    connection: &mut MySqlConnection,
+    outbox: &Outbox,
+    mut rows: &[Row<'_>],
+) -> Result<HashMap<Uuid, Published>, sqlx::Error> {
+    let mut published = HashMap::new();
+    while let Some(Row { id, message }) = rows.first() {
+        let (together, later) = rows.split_at(next_count(rows));
+        rows = later;
+        if let Some(dedup_key) = &message.dedup_key
+            && let Some(first) = holder(connection, outbox, &message.topic, dedup_key).await?
+        {
+            published.insert(*id, Published { id: first, insertion: Insertion::Duplicate });
+            continue;
+        }
+        match insert_together(connection, outbox, together).await {
+            Ok(()) => published.extend(together.iter().map(|row| inserted(row.id))),
+            Err(sqlx::Error::Database(error)) if error.is_unique_violation() && message.dedup_key.is_some() => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(published)
 }
 
 /// The bytes that an INSERT sends for a message.
@@ -101,14 +130,23 @@ fn next_count(rows: &[Row<'_>]) -> usize {
     1 << fitting.count().max(1).ilog2()
 }
 
+/// Finds the message that holds a dedup key in the caller's snapshot, unless it has been deleted since.
 async fn holder(
     connection: &mut MySqlConnection,
-    select: &str,
+    outbox: &Outbox,
     topic: &str,
     dedup_key: &str,
 ) -> Result<Option<Uuid>, sqlx::Error> {
-    let query = sqlx::query_scalar(AssertSqlSafe(select)).bind(topic.as_bytes()).bind(dedup_key.as_bytes());
-    query.fetch_optional(connection).await
+    let sql = &outbox.mysql;
+    let find = sqlx::query_as(AssertSqlSafe(sql.holder.clone())).bind(topic.as_bytes()).bind(dedup_key.as_bytes());
+    let found: Option<(Uuid, Option<i64>)> = find.fetch_optional(&mut *connection).await?;
+    let Some((id, seq)) = found else { return Ok(None) };
+    // Only a locking read sees past the snapshot.
+    let lock = match seq {
+        Some(seq) => sqlx::query(AssertSqlSafe(sql.lock_by_seq.clone())).bind(seq),
+        None => sqlx::query(AssertSqlSafe(sql.lock_by_id.clone())).bind(id),
+    };
+    Ok(lock.fetch_optional(connection).await?.map(|_| id))
 }
 
 /// Texts are bound as bytes, which the connection's character set does not change.

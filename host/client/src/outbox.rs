@@ -11,7 +11,7 @@ pub struct Outbox {
     pub(crate) payload_max: u64,
     pub(crate) prepared: bool,
     pub(crate) postgres: Statements,
-    pub(crate) mysql: Statements,
+    pub(crate) mysql: MySqlStatements,
     pub(crate) sqlite: Statements,
 }
 
@@ -19,6 +19,15 @@ pub struct Outbox {
 pub(crate) struct Statements {
     pub(crate) publish: Arc<str>,
     pub(crate) duplicate_of: Arc<str>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct MySqlStatements {
+    pub(crate) publish: Arc<str>,
+    pub(crate) duplicate_of: Arc<str>,
+    pub(crate) holder: Arc<str>,
+    pub(crate) lock_by_seq: Arc<str>,
+    pub(crate) lock_by_id: Arc<str>,
 }
 
 impl Default for Outbox {
@@ -46,9 +55,12 @@ impl Outbox {
                 publish: written(include_str!("sql/postgres/publish.sql"), &postgres),
                 duplicate_of: written(include_str!("sql/postgres/duplicate_of.sql"), &postgres),
             },
-            mysql: Statements {
+            mysql: MySqlStatements {
                 publish: written(include_str!("sql/mysql/publish.sql"), &mysql),
                 duplicate_of: written(include_str!("sql/mysql/duplicate_of.sql"), &mysql),
+                holder: written(include_str!("sql/mysql/holder.sql"), &mysql),
+                lock_by_seq: written(include_str!("sql/mysql/lock_by_seq.sql"), &mysql),
+                lock_by_id: written(include_str!("sql/mysql/lock_by_id.sql"), &mysql),
             },
             sqlite: Statements {
                 publish: written(include_str!("sql/sqlite/publish.sql"), &sqlite),

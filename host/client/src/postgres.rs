@@ -1,10 +1,13 @@
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use sqlx::{AssertSqlSafe, Postgres, Transaction};
 use uuid::Uuid;
 
-use crate::Outbox;
-use crate::publish::{OutboxDatabase, Row, sealed, uuid};
+use crate::publish::{OutboxDatabase, Row, inserted, sealed, uuid};
+use crate::{Outbox, PublishError, Published};
+
+/// The SQLSTATE with which the table's trigger rejects an insert outside a transaction.
+const NO_ACTIVE_TRANSACTION: &str = "25P01";
 
 impl sealed::Sealed for Postgres {}
 
@@ -13,9 +16,9 @@ impl OutboxDatabase for Postgres {
         transaction: &mut Transaction<'_, Self>,
         outbox: &Outbox,
         rows: &[Row<'_>],
-    ) -> Result<HashSet<Uuid>, sqlx::Error> {
+    ) -> Result<HashMap<Uuid, Published>, PublishError> {
         let messages = || rows.iter().map(|row| row.message);
-        let inserted: Vec<(String,)> = sqlx::query_as(AssertSqlSafe(outbox.postgres.publish.clone()))
+        let ids: Vec<(String,)> = sqlx::query_as(AssertSqlSafe(outbox.postgres.publish.clone()))
             .bind(rows.iter().map(|row| row.id).collect::<Vec<_>>())
             .bind(messages().map(|message| message.topic.as_str()).collect::<Vec<_>>())
             .bind(messages().map(|message| message.key.as_deref()).collect::<Vec<_>>())
@@ -26,8 +29,12 @@ impl OutboxDatabase for Postgres {
             .bind(messages().map(|message| message.expires_ms()).collect::<Vec<_>>())
             .persistent(outbox.prepared)
             .fetch_all(&mut **transaction)
-            .await?;
-        inserted.iter().map(|(id,)| uuid(id)).collect()
+            .await
+            .map_err(|error| match error.as_database_error().and_then(|error| error.code()).as_deref() {
+                Some(NO_ACTIVE_TRANSACTION) => PublishError::outside_transaction(),
+                _ => PublishError::Database(error),
+            })?;
+        ids.iter().map(|(id,)| Ok(inserted(uuid(id)?))).collect()
     }
 
     async fn duplicate_of(

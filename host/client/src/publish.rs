@@ -1,4 +1,4 @@
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::future::Future;
 
 use serde::{Serialize, Serializer};
@@ -32,6 +32,10 @@ pub enum Insertion {
 }
 
 /// Publishes one message in the caller's own open transaction, and shares its fate: a rollback takes the message back.
+///
+/// Fails if the database has already ended the transaction, as MySQL does after a deadlock. If you drop the future before it
+/// completes, roll back: the transaction may or may not contain the message. On MySQL close the connection instead,
+/// since sqlx cannot always continue after a dropped query.
 pub async fn publish<DB: OutboxDatabase>(
     transaction: &mut Transaction<'_, DB>,
     outbox: &Outbox,
@@ -56,11 +60,11 @@ pub async fn publish_all<DB: OutboxDatabase>(
         // The client makes the ids, not the database: the inserted rows are told from the duplicates by them, and the
         // ids of one process rise.
         let rows: Vec<Row<'_>> = batch.iter().map(|message| Row { id: Uuid::now_v7(), message }).collect();
-        let inserted = DB::insert(transaction, outbox, &rows).await?;
+        let known = DB::insert(transaction, outbox, &rows).await?;
         for row in &rows {
-            published.push(match inserted.contains(&row.id) {
-                true => Published { id: row.id, insertion: Insertion::Inserted },
-                false => duplicate(transaction, outbox, row).await?,
+            published.push(match known.get(&row.id) {
+                Some(result) => *result,
+                None => duplicate(transaction, outbox, row).await?,
             });
         }
     }
@@ -78,8 +82,8 @@ async fn duplicate<DB: OutboxDatabase>(
         if let Some(id) = DB::duplicate_of(transaction, outbox, &row.message.topic, dedup_key).await? {
             return Ok(Published { id, insertion: Insertion::Duplicate });
         }
-        if DB::insert(transaction, outbox, &[Row { id: row.id, message: row.message }]).await?.contains(&row.id) {
-            return Ok(Published { id: row.id, insertion: Insertion::Inserted });
+        if let Some(published) = DB::insert(transaction, outbox, &[*row]).await?.remove(&row.id) {
+            return Ok(published);
         }
     }
     Err(PublishError::DedupKeyUnsettled(dedup_key.into()))
@@ -103,13 +107,14 @@ pub trait OutboxDatabase: Database + sealed::Sealed {
         std::future::ready(Ok(()))
     }
 
-    /// Inserts the messages whose dedup key is free, and answers their ids.
+    /// Inserts the messages whose dedup key is free, and returns the results by row id. A duplicate may be left out.
+    /// Fails without inserting if no transaction is open.
     #[doc(hidden)]
     fn insert(
         transaction: &mut Transaction<'_, Self>,
         outbox: &Outbox,
         rows: &[Row<'_>],
-    ) -> impl Future<Output = Result<HashSet<Uuid>, sqlx::Error>> + Send;
+    ) -> impl Future<Output = Result<HashMap<Uuid, Published>, PublishError>> + Send;
 
     /// Answers the id of the message that holds a dedup key.
     #[doc(hidden)]
@@ -127,6 +132,11 @@ pub(crate) mod sealed {
 
 fn as_text<S: Serializer>(id: &Uuid, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(id)
+}
+
+/// The entry for an inserted row in the results of [`OutboxDatabase::insert`].
+pub(crate) fn inserted(id: Uuid) -> (Uuid, Published) {
+    (id, Published { id, insertion: Insertion::Inserted })
 }
 
 /// An id as the statements return it.

@@ -1,11 +1,11 @@
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use serde_json::json;
-use sqlx::{AssertSqlSafe, Sqlite, Transaction};
+use sqlx::{AssertSqlSafe, Sqlite, SqliteConnection, Transaction};
 use uuid::Uuid;
 
-use crate::Outbox;
-use crate::publish::{OutboxDatabase, Row, sealed, uuid};
+use crate::publish::{OutboxDatabase, Row, inserted, sealed, uuid};
+use crate::{Outbox, PublishError, Published};
 
 impl sealed::Sealed for Sqlite {}
 
@@ -14,7 +14,8 @@ impl OutboxDatabase for Sqlite {
         transaction: &mut Transaction<'_, Self>,
         outbox: &Outbox,
         rows: &[Row<'_>],
-    ) -> Result<HashSet<Uuid>, sqlx::Error> {
+    ) -> Result<HashMap<Uuid, Published>, PublishError> {
+        require_transaction(transaction).await?;
         let messages: Vec<_> = rows
             .iter()
             .map(|Row { id, message }| {
@@ -30,11 +31,11 @@ impl OutboxDatabase for Sqlite {
                 })
             })
             .collect();
-        let inserted: Vec<(String,)> = sqlx::query_as(AssertSqlSafe(outbox.sqlite.publish.clone()))
+        let ids: Vec<(String,)> = sqlx::query_as(AssertSqlSafe(outbox.sqlite.publish.clone()))
             .bind(json!(messages).to_string())
             .fetch_all(&mut **transaction)
             .await?;
-        inserted.iter().map(|(id,)| uuid(id)).collect()
+        ids.iter().map(|(id,)| Ok(inserted(uuid(id)?))).collect()
     }
 
     async fn duplicate_of(
@@ -49,5 +50,14 @@ impl OutboxDatabase for Sqlite {
             .fetch_optional(&mut **transaction)
             .await?;
         found.map(|(id,)| uuid(&id)).transpose()
+    }
+}
+
+/// SQL cannot ask whether a transaction is open, but `begin` fails inside one and leaves it intact.
+async fn require_transaction(connection: &mut SqliteConnection) -> Result<(), PublishError> {
+    match sqlx::raw_sql("begin; rollback").execute(connection).await {
+        Ok(_) => Err(PublishError::outside_transaction()),
+        Err(sqlx::Error::Database(error)) if error.message().contains("within a transaction") => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }

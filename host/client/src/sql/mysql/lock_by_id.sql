@@ -1,0 +1,8 @@
+-- Returns a row if the message with this id still exists. The lock covers no gap, but relays skip the message until the commit.
+-- `holder.sql` stops choosing it once the message is overdue, or overlapping duplicates could postpone the message forever.
+-- MariaDB's snapshot isolation would fail the transaction if a relay has claimed the message since the snapshot.
+/*M!110602 set statement innodb_snapshot_isolation = off for */
+select 1
+from {table} force index (primary)
+where id = ?
+lock in share mode

@@ -185,3 +185,26 @@ async fn a_standby_is_found_and_its_refusals_are_worth_another_try() {
     assert!(matches!(refused, StoreError::Unavailable(_)), "{refused}");
     drop(tokio::task::spawn_blocking(|| drop(server)).await);
 }
+
+/// Citus is not installed for the tests. The table has the columns of its catalog `pg_dist_partition` that tell a table's kind.
+#[tokio::test]
+async fn a_local_outbox_beside_distributed_tables_of_citus_is_warned_of() {
+    let store = TestStore::postgres().await;
+    let catalog = r#"create table orders (id bigint); create table public.pg_dist_partition
+        (logicalrelid regclass, partmethod "char", colocationid integer, repmodel "char")"#;
+    store.execute(catalog).await.unwrap();
+
+    for (kind, row, verdict) in [
+        ("a reference table", "'orders', 'n', 1, 't'", Verdict::Ok),
+        ("a local table in the metadata", "'orders', 'n', 0, 's'", Verdict::Ok),
+        ("a table distributed by hash", "'orders', 'h', 1, 's'", Verdict::Warn),
+        ("a table of a distributed schema", "'orders', 'n', 2, 's'", Verdict::Warn),
+        ("an outbox in the metadata", "'outbox', 'n', 0, 's'", Verdict::Fail),
+    ] {
+        let only_row =
+            format!("truncate public.pg_dist_partition; insert into public.pg_dist_partition values ({row})");
+        store.execute(&only_row).await.unwrap();
+
+        assert_eq!(finding(&store.options, "citus").await.verdict, verdict, "{kind}");
+    }
+}

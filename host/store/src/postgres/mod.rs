@@ -2,6 +2,7 @@
 
 mod admin;
 mod adopt;
+mod citus;
 mod claimed;
 mod connect;
 mod doctor;
@@ -30,5 +31,5 @@ crate::table::statements! {
     sift sift_failures listed checkpoint take_back keep interventions add_tallies tallies
     versions applied record
     vacuum vacuum_pages
-    columns outdated row_security sequence doctor_server doctor_table oldest_snapshot
+    columns outdated row_security citus_tables sequence doctor_server doctor_table oldest_snapshot
 }

@@ -6,7 +6,7 @@ use sqlx::{AssertSqlSafe, Connection as _};
 use tracing::warn;
 
 use super::settings::parse;
-use super::{Statements, adopt};
+use super::{Statements, adopt, citus};
 use crate::doctor::{Finding, Verdict};
 use crate::from_row::from_row;
 use crate::table::Names;
@@ -29,13 +29,15 @@ pub(super) async fn look(connection: &mut PgConnection, options: &StoreOptions) 
     let odd = adopt::examine(&mut asked, &names).await?;
     let schema: Option<String> =
         sqlx::query_scalar("select current_schema()::text").persistent(false).fetch_one(&mut *asked).await?;
+    let citus = citus::examine(&mut asked, &names).await?;
     asked.rollback().await?;
-    Ok(vec![
+    let always = [
         hidden.unwrap_or_else(|| Finding::ok(ROW_SECURITY, "hides nothing from this role")),
         columns(&odd, &names),
         search_path(options, schema.as_deref()),
         encryption(&options.url, &parse(&options.url)?.get_ssl_mode()),
-    ])
+    ];
+    Ok(always.into_iter().chain(citus).collect())
 }
 
 const ROW_SECURITY: &str = "row security";

@@ -26,12 +26,20 @@ pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
         output::line(outboxd_store::print_migrations(&options, printed)?);
         return Ok(());
     }
-    let migrated = outboxd_store::migrate(&options).await.context("cannot migrate")?;
+    let (migrated, procedures) = outboxd_store::migrate_explicitly(&options).await.context("cannot migrate")?;
     let (table, database, to) = (&config.table, without_password(&config.database), migrated.to);
     output::line(match migrated.from {
         from if from == to => format!("table {table} in {database} is up to date: version {to}"),
         0 => format!("table {table} in {database} was created: version {to}"),
         from => format!("table {table} in {database} was updated from version {from} to version {to}"),
     });
+    if migrated.from != 0 {
+        procedures.installed.iter().for_each(|name| output::line(format!("procedure {name} was installed")));
+    }
+    // Relays work with any procedures, so this is no failure that should stop a deployment.
+    if let Some(pending) = procedures.pending {
+        output::note(&format!("{}; have an administrator run the statements below", pending.reason));
+        output::line(pending.statements.trim_end());
+    }
     Ok(())
 }

@@ -8,6 +8,7 @@ use sqlx::{ConnectOptions, Connection};
 use tokio::sync::Semaphore;
 
 use crate::StoreError;
+use crate::error::is_read_only;
 
 /// The time after `statement_timeout` at which a silent server counts as frozen: a live one has ended the statement by
 /// then.
@@ -106,11 +107,12 @@ pub(crate) async fn addresses(host: &str, port: u16) -> Vec<SocketAddr> {
 }
 
 /// Whether an error casts doubt on other connections too: this one is lost, or the server shuts down or refuses clients
-/// (PostgreSQL's classes 08 and 57P).
+/// (PostgreSQL's classes 08 and 57P), or it is read-only and its name may lead to a new primary by now.
 fn concerns_others(error: &sqlx::Error) -> bool {
     match error {
         sqlx::Error::Database(answer) => {
-            answer.code().is_some_and(|code| code.starts_with("08") || code.starts_with("57P"))
+            is_read_only(answer.as_ref())
+                || answer.code().is_some_and(|code| code.starts_with("08") || code.starts_with("57P"))
         }
         _ => true,
     }

@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use sqlx::error::DatabaseError;
 use sqlx::mysql::MySqlDatabaseError;
 use sqlx::postgres::PgDatabaseError;
 
@@ -91,11 +92,26 @@ fn postgres_error(answer: &PgDatabaseError) -> StoreError {
 /// MySQL's error for a table that does not exist.
 pub(crate) const MYSQL_TABLE_MISSING: u16 = 1146;
 
+/// Whether the server rejected a statement because it is read-only, as a former primary is after a failover.
+pub(crate) fn is_read_only(error: &(dyn DatabaseError + 'static)) -> bool {
+    // 1290 is for `read_only`, 1836 and 1874 are for `innodb_read_only`.
+    let is_mysqls = |error: &MySqlDatabaseError| matches!(error.number(), 1290 | 1836 | 1874) || is_replica(error);
+    error.code().is_some_and(|code| code == "25006") || error.try_downcast_ref().is_some_and(is_mysqls)
+}
+
+/// Whether this is the error of `require_writable.sql`.
+fn is_replica(error: &MySqlDatabaseError) -> bool {
+    error.number() == 1231 && error.message().contains("server_is_read_only")
+}
+
 /// Sorts the errors of MySQL and MariaDB by their numbers and SQLSTATE classes.
 pub(crate) fn mysql_error(answer: &MySqlDatabaseError) -> StoreError {
     let (number, message) = (answer.number(), answer.message());
     let told = format!("{message} ({number})");
     match (number, answer.code().and_then(|code| code.get(..2)).unwrap_or_default()) {
+        _ if is_replica(answer) => {
+            StoreError::Unavailable("the server is read-only; the database URL must lead to the primary".into())
+        }
         // A row that changed meanwhile, a lock's timeout, a deadlock, a lock that was not waited for.
         (1020 | 1205 | 1213 | 3572, _) => StoreError::Locked(told),
         (MYSQL_TABLE_MISSING | 1054, _) => StoreError::Broken(format!("{message}; run \"outboxd migrate\"")),

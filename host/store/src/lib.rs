@@ -45,7 +45,9 @@ pub use connect::Store;
 pub use doctor::{Finding, Verdict, examine};
 pub use error::StoreError;
 pub use memory::{MemoryMessage, MemoryStore};
-pub use migrate::{Printed, check_version, migrate, print_migrations};
+pub use migrate::{
+    PendingProcedures, Printed, Procedures, check_version, migrate, migrate_explicitly, print_migrations,
+};
 pub use options::{Notify, OnDelivered, Pooler, SqliteSynchronous, StoreOptions};
 pub use outbox::{Claimed, Due, DueTopic, OutboxStore, Wake};
 pub use outboxd_core::TableName;

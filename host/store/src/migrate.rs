@@ -7,15 +7,44 @@ use crate::{StoreError, StoreOptions, connect, mysql, postgres, sqlite};
 /// Brings the schema to this binary's version. A killed migration can be run again. If
 /// several run at once, one works and the others wait. Gives up after a minute if somebody else keeps a lock.
 pub async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    const AT_MOST: std::time::Duration = std::time::Duration::from_secs(60);
-    let work = async {
+    within_a_minute(async {
         match connect::kind(&options.url)? {
             DatabaseKind::Postgres => postgres::migrate(options).await,
             DatabaseKind::MySql => mysql::migrate(options).await,
             DatabaseKind::Sqlite => sqlite::migrate(options).await,
         }
-    };
-    match timeout(AT_MOST, work).await.unwrap_or_else(|_| Err(StoreError::late(AT_MOST))) {
+    })
+    .await
+}
+
+/// Migrates for `outboxd migrate`. Unlike [`migrate`], it also replaces outdated procedures on MySQL, which must drop them.
+pub async fn migrate_explicitly(options: &StoreOptions) -> Result<(Migrated, Procedures), StoreError> {
+    match connect::kind(&options.url)? {
+        DatabaseKind::MySql => within_a_minute(mysql::migrate_explicitly(options)).await,
+        DatabaseKind::Postgres | DatabaseKind::Sqlite => Ok((migrate(options).await?, Procedures::default())),
+    }
+}
+
+/// What a migration did about the stored procedures of MySQL and MariaDB.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Procedures {
+    /// The names of those that it created or replaced.
+    pub installed: Vec<String>,
+    pub pending: Option<PendingProcedures>,
+}
+
+/// Procedures that an administrator has to install.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PendingProcedures {
+    /// Why the migration could not.
+    pub reason: String,
+    /// The statements, for the `mysql` or `mariadb` program. They keep all grants.
+    pub statements: String,
+}
+
+async fn within_a_minute<T>(migration: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
+    const AT_MOST: std::time::Duration = std::time::Duration::from_secs(60);
+    match timeout(AT_MOST, migration).await.unwrap_or_else(|_| Err(StoreError::late(AT_MOST))) {
         // A table that cannot be adopted stays so: another try will not help.
         Err(StoreError::Refused(error)) => Err(StoreError::Broken(error)),
         migrated => migrated,

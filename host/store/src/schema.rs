@@ -9,11 +9,11 @@ use crate::row::VersionRow;
 use crate::table::Names;
 
 /// One step of the schema.
-pub(crate) struct Migration {
+pub(crate) struct Migration<'a> {
     pub(crate) version: i64,
     /// The oldest schema version whose binaries work on this one.
     pub(crate) works_with: i64,
-    pub(crate) text: &'static str,
+    pub(crate) text: &'a str,
 }
 
 /// The schema version that this binary migrates to.

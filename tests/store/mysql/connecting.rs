@@ -5,22 +5,9 @@ use outboxd_store::{Store, StoreError, StoreOptions, check_version, migrate};
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::repository;
 
-use super::{complaints, database, failures, goes_round, run, texts, until};
+use super::{complaints, database, failures, goes_round, run, texts, until, user_of_the_docs};
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, settlement};
 use crate::keys::BLOCK;
-
-/// Makes a user with the grants of docs/operations.md for that name, and answers the options that log in as it.
-async fn user_of_the_docs(store: &TestStore, name: &str) -> StoreOptions {
-    let (page, database) = (include_str!("../../../docs/operations.md"), database(store));
-    let user = format!("{name}_{database}");
-    store.execute(&format!("create user {user}@localhost identified by 'p@ss/word'")).await.unwrap();
-    let grants = page.lines().filter_map(|line| line.strip_suffix(&format!(" to '{name}'@'%';")));
-    for grant in grants.map(|grant| grant.replace("shop.", &format!("{database}."))) {
-        store.execute(&format!("{grant} to {user}@localhost")).await.unwrap();
-    }
-    let url = store.options.url.replace("root@", &format!("{user}:p%40ss%2Fword@"));
-    StoreOptions { url, ..store.options.clone() }
-}
 
 #[tokio::test]
 async fn the_rights_of_the_docs_are_enough_and_a_missing_one_is_named() {

@@ -1,18 +1,26 @@
 /// URLs, users, TLS, and settings of the server.
 mod connecting;
+/// Dedup keys, the producer's snapshot, and the locks that a lookup keeps.
+mod dedup;
 /// Locks, deadlocks, and servers and relays that freeze or die.
 mod faults;
 /// The rows that statements read.
 mod planner;
+/// Upgrades of the stored procedures, and the grants on them.
+mod procedures;
 /// `outbox_publish`, and texts that the server would change.
 mod publish;
+/// Replicas and demoted primaries.
+mod read_only;
 /// Migrations without a transaction.
 mod schema;
 
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use outboxd_core::{LeaseStatus, Transition};
 use outboxd_store::{Finding, StoreOptions, Verdict, examine};
+use outboxd_test_support::mysql::TestMySql;
 use sqlx::{AssertSqlSafe, MySqlConnection, Row};
 
 use crate::backend::{TOPIC, TestStore, draft};
@@ -21,6 +29,29 @@ use crate::keys::BLOCK;
 /// The name of a store's database.
 fn database(store: &TestStore) -> &str {
     store.options.url.split(['/', '?']).nth(3).expect("a name")
+}
+
+/// Makes a user with the grants of docs/operations.md for that name, and answers the options that log in as it.
+async fn user_of_the_docs(store: &TestStore, name: &str) -> StoreOptions {
+    let (page, database) = (include_str!("../../../docs/operations.md"), database(store));
+    let user = format!("{name}_{database}");
+    store.execute(&format!("create user {user}@localhost identified by 'p@ss/word'")).await.unwrap();
+    let grants = page.lines().filter_map(|line| line.strip_suffix(&format!(" to '{name}'@'%';")));
+    for grant in grants.map(|grant| grant.replace("shop.", &format!("{database}."))) {
+        store.execute(&format!("{grant} to {user}@localhost")).await.unwrap();
+    }
+    let url = store.options.url.replace("root@", &format!("{user}:p%40ss%2Fword@"));
+    StoreOptions { url, ..store.options.clone() }
+}
+
+/// Pipes statements into the command-line client, as `root` on the shared server.
+fn run_in_client(store: &TestStore, statements: &str) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, statements).unwrap();
+    let mut client = Command::new("mariadb");
+    client.args(["--no-defaults", "--user=root", "--socket"]).arg(TestMySql::shared().socket()).arg(database(store));
+    let output = client.stdin(file.reopen().unwrap()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
 }
 
 async fn run(connection: &mut MySqlConnection, sql: &str) {

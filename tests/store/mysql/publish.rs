@@ -101,3 +101,17 @@ async fn the_id_of_each_insert_holds_its_own_time() {
 
     assert_eq!(times, [1_000_000_000, 1_000_000_000, 1_100_000_000, 1_100_000_000]);
 }
+
+#[tokio::test]
+async fn the_procedure_keeps_the_callers_last_insert_id() {
+    let store = TestStore::mysql().await;
+    let with_key = format!("call outbox_publish_with('{TOPIC}', '1', null, null, 'd', null, null)");
+    let calls = [format!("call outbox_publish('{TOPIC}', '1')"), with_key.clone(), with_key];
+    let mut producer = store.mysql_connection().await;
+    run(&mut producer, "create table orders (id serial) auto_increment = 500; begin; insert into orders values ()")
+        .await;
+
+    for call in calls {
+        assert_eq!(texts(&mut producer, &format!("{call}; select last_insert_id()")).await, ["500"], "{call}");
+    }
+}

@@ -1,9 +1,6 @@
-use std::process::Command;
-
 use outboxd_store::{Printed, StoreOptions, TableName, check_version, migrate, print_migrations};
-use outboxd_test_support::mysql::TestMySql;
 
-use super::{database, goes_round, texts};
+use super::{database, goes_round, run_in_client, texts};
 use crate::backend::{TOPIC, TestStore};
 
 /// Opens a store on a table that was not migrated yet.
@@ -39,14 +36,9 @@ async fn a_migration_that_broke_off_after_any_statement_can_be_run_again() {
 #[tokio::test]
 async fn the_printed_migration_runs_in_the_command_line_client() {
     let store = of_table(TestStore::mysql().await, "by_hand").await;
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, print_migrations(&store.options, Printed::Transaction).unwrap()).unwrap();
 
-    let mut client = Command::new("mariadb");
-    client.args(["--no-defaults", "--user=root", "--socket"]).arg(TestMySql::shared().socket()).arg(database(&store));
-    let output = client.stdin(file.reopen().unwrap()).output().unwrap();
+    run_in_client(&store, &print_migrations(&store.options, Printed::Transaction).unwrap());
 
-    assert!(output.status.success(), "{output:?}");
     is_whole(&store).await;
 }
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 use sqlx::{AssertSqlSafe, Connection, MySqlConnection};
 
 use crate::postgres::{block_on, new_folder, run, unprivileged};
-use crate::process::{SIGCONT, SIGKILL, SIGSTOP, Starter, send_signal};
+use crate::process::{SIGCONT, SIGKILL, SIGSTOP, SIGTERM, Starter, send_signal};
 use crate::proxy::Proxy;
 
 const READY_WITHIN: Duration = Duration::from_secs(120);
@@ -115,6 +115,13 @@ impl TestMySql {
         let has_ended = || self.child().as_mut().is_none_or(|child| !matches!(child.try_wait(), Ok(None)));
         let is_decided = crate::wait_for(READY_WITHIN, || has_ended() || self.execute("do 1").is_ok());
         assert!(is_decided && !has_ended(), "{:?} is not ready:\n{}", program(), self.log());
+    }
+
+    /// Shuts the server down and starts it again with a further setting, `name=value`.
+    pub fn restart_with(&mut self, setting: &str) {
+        self.stop_with(SIGTERM);
+        self.settings.push(format!("--{setting}"));
+        self.restart();
     }
 
     /// Stops the server (SIGSTOP): connections stay open, but nothing answers.

@@ -151,9 +151,13 @@ impl Group {
         self.run(move |session| Box::pin(session.rows(statement))).await
     }
 
-    /// Runs a statement and answers how many rows it matched.
+    /// Runs a statement on a writable server and returns how many rows it matched.
     pub(super) async fn change(&self, statement: Sql) -> Result<u64, StoreError> {
-        self.run(move |session| Box::pin(session.change(statement))).await
+        self.run(move |session| {
+            session.require_writable();
+            Box::pin(session.change(statement))
+        })
+        .await
     }
 }
 

@@ -9,7 +9,9 @@ use super::Statements;
 use super::admin::PRIVILEGE_LACKING;
 use super::connect::{parse, settings};
 use super::literal::fill;
-use super::migrate::{server, version_of};
+use super::migrate::version_of;
+use super::procedures;
+use super::server::server;
 use super::session::{Session, answer};
 use crate::doctor::{Finding, GRANTS, Verdict, clock, schema};
 use crate::from_row::from_row;
@@ -66,6 +68,9 @@ async fn look(options: &StoreOptions, snapshot_max: Duration, findings: &mut Vec
             Err(error) => return Err(error),
         });
         findings.push(indexes(session).await?);
+    }
+    if is_there {
+        findings.push(procedures::examine(session, &options.table).await?);
     }
     findings.push(snapshot(session, snapshot_max).await?);
     // An error while closing changes nothing: all answers are there.

@@ -51,6 +51,20 @@ impl Sql {
     }
 }
 
+impl std::fmt::Display for Sql {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(self.0.trim())
+    }
+}
+
+/// A string for a statement that people read: quoted if none of its characters can end a literal, otherwise hexadecimal.
+pub(super) fn legible(text: &str) -> Sql {
+    match text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.` ".contains(&byte)) {
+        true => Sql(format!("'{text}'")),
+        false => fill!("_utf8mb4 ?1", text),
+    }
+}
+
 /// A value that can stand in a statement.
 pub(super) trait Literal {
     fn write(&self, sql: &mut String);
@@ -133,6 +147,12 @@ mod tests {
         let sql = fill!("?2 - ?1 in (?3) or ?1 in (?4)", 7_i64, "'?1\\", list([Some("a"), None]), list::<u32>([]));
 
         assert_eq!(sql.0, "x'273f315c' - 7 in (x'61',null) or 7 in (null)");
+    }
+
+    #[test]
+    fn only_a_plain_string_is_written_legibly() {
+        assert_eq!(legible("`shop`.`outbox_publish`").0, "'`shop`.`outbox_publish`'");
+        assert_eq!(legible("a'\\").0, "_utf8mb4 x'61275c'");
     }
 
     #[test]

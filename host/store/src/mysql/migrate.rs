@@ -5,60 +5,116 @@ use std::time::Duration;
 
 use outboxd_core::TableName;
 use sqlx::{ConnectOptions, Connection};
+use tracing::{info, warn};
 
 use super::Statements;
 use super::connect::{parse, settings};
 use super::literal::fill;
+use super::procedures::{self, Drops};
+use super::server::server;
 use super::session::{Session, answer};
 use crate::error::MYSQL_TABLE_MISSING;
 use crate::schema::{Migrated, Migration, foreign, plan};
 use crate::table::Names;
 use crate::text::Text;
-use crate::{Printed, StoreError, StoreOptions};
+use crate::{Printed, Procedures, StoreError, StoreOptions, Verdict};
 
-const MIGRATIONS: &[Migration] =
-    &[Migration { version: 5, works_with: 5, text: include_str!("../../../../migrations/mysql/0005_outbox.sql") }];
+/// The only migration so far. Its file ends by dropping and creating the procedures, which would revoke the grants on them. That part is
+/// left out: see [`procedures`].
+fn migration() -> Migration<'static> {
+    let file = include_str!("../../../../migrations/mysql/0005_outbox.sql");
+    let text = file.split_once("\ndrop procedure").map_or(file, |(tables, _)| tables);
+    Migration { version: 5, works_with: 5, text }
+}
 
 /// A column that tells each of our tables from somebody else's. Tables are never adopted.
 const OWN: [(&str, &str); 4] =
     [("{versions}", "works_with"), ("{table}", "lapses"), ("{control}", "paused_at"), ("{keys}", "is_free")];
 
 pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    connected(options, true).await
+    Ok(connected(options, Occasion::Start).await?.0)
+}
+
+pub(crate) async fn migrate_explicitly(options: &StoreOptions) -> Result<(Migrated, Procedures), StoreError> {
+    connected(options, Occasion::Command).await
 }
 
 pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    connected(options, false).await
+    Ok(connected(options, Occasion::Check).await?.0)
 }
 
-async fn connected(options: &StoreOptions, applies: bool) -> Result<Migrated, StoreError> {
+/// Who asks, which decides what may change.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Occasion {
+    /// A relay with `migrate = "off"` changes nothing.
+    Check,
+    /// A starting relay never drops a procedure.
+    Start,
+    /// `outboxd migrate`.
+    Command,
+}
+
+async fn connected(options: &StoreOptions, occasion: Occasion) -> Result<(Migrated, Procedures), StoreError> {
     let sql = Statements::new(&Names::mysql(&options.table));
     let mut connection = parse(&options.url)?.connect().await?;
     let mut session = Session::new(&mut connection, &sql);
     server(&mut session).await?;
     session.queue(settings(&sql, Duration::from_secs(60), options.lock_timeout));
-    let migrated = match version_of(&mut session, &options.table).await {
-        Ok(plan) if applies && plan.from < plan.to => apply(&mut session, &options.table).await,
-        known => known,
-    };
+    let migrated = update(&mut session, &options.table, occasion).await;
     // An error while closing changes nothing: the answer is known.
     let _ = connection.close().await;
     migrated
 }
 
-async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated, StoreError> {
-    let (sql, names) = (session.sql, Names::mysql(table));
+async fn update(
+    session: &mut Session<'_>,
+    table: &TableName,
+    occasion: Occasion,
+) -> Result<(Migrated, Procedures), StoreError> {
+    let mut plan = version_of(session, table).await?;
+    if occasion != Occasion::Check && plan.from < plan.to {
+        plan = apply(session, table).await?;
+    } else if plan.from == 0 {
+        return Ok((plan, Procedures::default()));
+    }
+    if occasion == Occasion::Command {
+        lock(session, table).await?;
+        return Ok((plan, procedures::install(session, table, Drops::Allowed).await?));
+    }
+    // Relays do not call the procedures, so no trouble with them stops a relay.
+    if occasion == Occasion::Start && lock(session, table).await.is_ok() {
+        let installed = procedures::install(session, table, Drops::Never).await.unwrap_or_default().installed;
+        installed.iter().for_each(|name| info!("procedure {name} was installed"));
+    }
+    if let Ok(finding) = procedures::examine(session, table).await
+        && finding.verdict != Verdict::Ok
+    {
+        warn!("{}", finding.told());
+    }
+    Ok((plan, Procedures::default()))
+}
+
+/// Waits for other migrations of the table. The lock is held until the connection closes.
+async fn lock(session: &mut Session<'_>, table: &TableName) -> Result<(), StoreError> {
     // The lock of a relay that freezes ends with its connection.
     session.queue(fill!("set wait_timeout = 20"));
-    if let (false,) = session.row(fill!(sql.lock_migrations, table.schema(), table.table())).await? {
-        return Err(StoreError::Locked(format!("another migration of table {table} has not ended")));
+    match session.row(fill!(session.sql.lock_migrations, table.schema(), table.table())).await? {
+        (true,) => Ok(()),
+        (false,) => Err(StoreError::Locked(format!("another migration of table {table} has not ended"))),
     }
+}
+
+async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated, StoreError> {
+    let (sql, names) = (session.sql, Names::mysql(table));
+    lock(session, table).await?;
     for own in OWN {
         is_there(session, &names, own).await?;
     }
     let plan = version_of(session, table).await?;
+    session.require_writable();
     session.queue(fill!(sql.versions));
-    for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
+    let migration = migration();
+    if migration.version > plan.from {
         session.queue(fill!(names.write_into(migration.text.trim_end_matches([';', '\n']))));
         session.queue(fill!(sql.record, migration.version, migration.works_with));
     }
@@ -85,46 +141,13 @@ async fn is_there(session: &mut Session<'_>, names: &Names, (table, column): (&s
     }
 }
 
-/// Names the server and its version. Fails if it is too old.
-pub(super) async fn server(session: &mut Session<'_>) -> Result<String, StoreError> {
-    let (version,): (String,) = session.row(fill!("select version()")).await?;
-    supported(&version).map_err(StoreError::Broken)
-}
-
-/// MySQL enforces checks since 8.0.16, and MariaDB skips locked rows since 10.6.
-fn supported(version: &str) -> Result<String, String> {
-    let (name, oldest) = if version.contains("MariaDB") { ("MariaDB", "10.6") } else { ("MySQL", "8.0.16") };
-    let version = version.split('-').next().unwrap_or_default();
-    let numbers = |version: &str| version.split('.').map(|part| part.parse().unwrap_or(0)).collect::<Vec<u32>>();
-    match numbers(version) < numbers(oldest) {
-        true => Err(format!("this is {name} {version}; {oldest} or newer is needed")),
-        false => Ok(format!("{name} {version}")),
-    }
-}
-
 pub(crate) fn print(table: &TableName, printed: Printed) -> String {
     let (versions, record) = (include_str!("sql/versions.sql"), include_str!("sql/record.sql"));
-    let statements = crate::schema::print(&Names::mysql(table), versions, record, MIGRATIONS);
+    let (names, text) = (Names::mysql(table), format!("{}\n{}", migration().text, procedures::definitions()));
+    let created = crate::schema::print(&names, versions, record, &[Migration { text: &text, ..migration() }]);
+    let statements = format!("{created}{};\n", procedures::record(&Statements::new(&names), table));
     match printed {
         Printed::Statements => statements,
-        // The command-line client would end a procedure at its first semicolon. A procedure keeps the mode it was made in.
-        Printed::Transaction => {
-            let statements = statements.replace("\ncreate procedure", "\ndelimiter //\ncreate procedure");
-            let statements = statements.replace("\nend;\n", "\nend//\ndelimiter ;\n");
-            format!("set names utf8mb4, sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION';\n\n{statements}")
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_old_server_is_refused_with_the_version_that_is_needed() {
-        assert_eq!(supported("8.0.16").as_deref(), Ok("MySQL 8.0.16"));
-        assert_eq!(supported("10.11.6-MariaDB-0+deb12u1").as_deref(), Ok("MariaDB 10.11.6"));
-        assert_eq!(supported("8.0.15-log").unwrap_err(), "this is MySQL 8.0.15; 8.0.16 or newer is needed");
-        assert_eq!(supported("10.5.27-MariaDB").unwrap_err(), "this is MariaDB 10.5.27; 10.6 or newer is needed");
+        Printed::Transaction => procedures::for_command_line(&statements),
     }
 }

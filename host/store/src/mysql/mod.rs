@@ -11,25 +11,27 @@ mod doctor;
 mod literal;
 mod migrate;
 mod outbox;
+mod procedures;
 mod records;
 mod sample;
 mod sequels;
+mod server;
 mod session;
 mod turns;
 mod wake;
 
 pub(crate) use connect::{MySql, addresses};
 pub(crate) use doctor::examine;
-pub(crate) use migrate::{check_version, migrate, print};
+pub(crate) use migrate::{check_version, migrate, migrate_explicitly, print};
 
 crate::table::statements! {
-    session due_topics latest claimed claim lease set_aside held renew settle_moment settle settle_delete
+    session require_writable due_topics latest claimed claim lease set_aside held renew settle_moment settle settle_delete
     has_turn due claim_by_key free_keys add_keys lock_keys first_waiting read_messages read_held
     lock let_go hold write_turns forget_keys
     keys depth skip_key resume_key ordered_topics unorder unorder_keys spaced
     summary list show span stats choose redrive discard retry_now finished purge pause resume oldest_snapshot
     publish_copy publish_draft save saved may_insert
     sift scope matches listed checkpoint take_back keep interventions add_tallies tallies
-    versions applied record lock_migrations
+    versions applied record lock_migrations procedure_comment record_revision recorded_revision copy_grants
     doctor_server doctor_rights doctor_indexes
 }

@@ -24,7 +24,9 @@ const ENTRIES_MAX: usize = 100;
 #[async_trait]
 impl OutboxStore for MySql {
     async fn due_topics(&self) -> Result<Due, StoreError> {
-        Ok(self.claims.rows::<DueRow>(fill!(self.sql.due_topics)).await?.into_iter().collect())
+        // An idle relay only reads, so nothing else would make it leave a primary that was demoted.
+        let due = fill!("?1; ?2", fill!(self.sql.require_writable), fill!(self.sql.due_topics));
+        Ok(self.claims.rows::<DueRow>(due).await?.into_iter().collect())
     }
 
     async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {

@@ -25,6 +25,8 @@ pub(super) fn inserts(sql: &Statements, sequels: &Sequels) -> Vec<(Held, Sql)> {
 
 /// The statement that lets this user insert into `table`, if it may not.
 pub(super) async fn missing_insert(session: &mut Session<'_>, table: String) -> sqlx::Result<Option<String>> {
+    // Even an insert of no rows can reach a replica's binary log.
+    session.require_writable();
     match session.change(fill!(session.sql.may_insert)).await {
         Err(error) if answer(&error).is_some_and(|answer| answer.number() == RIGHT_LACKING) => {}
         tried => return tried.map(|_| None),

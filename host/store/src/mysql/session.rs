@@ -37,8 +37,14 @@ impl<'c> Session<'c> {
         self.queue(fill!("set wait_timeout = ?1; start transaction", seconds));
     }
 
-    /// Queues the end of a transaction.
+    /// Queues a statement that fails on a read-only server, whatever privileges the account has.
+    pub(super) fn require_writable(&mut self) {
+        self.queue(fill!(self.sql.require_writable));
+    }
+
+    /// Queues the end of a transaction. The server may have become read-only since its start.
     pub(super) fn commit(&mut self) {
+        self.require_writable();
         self.queue(fill!("commit; set wait_timeout = ?1", SILENCE_S_MAX));
     }
 

@@ -1,0 +1,84 @@
+use std::fmt::Debug;
+use std::time::Duration;
+
+use outboxd_core::{LeaseStatus, State, Transition};
+use outboxd_store::{Finished, Store, StoreError, StoreOptions, TableName, migrate, migrate_explicitly};
+use outboxd_test_support::mysql::TestMySql;
+
+use super::{failures, run, texts, until};
+use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, held, lane, settlement};
+
+#[track_caller]
+fn is_refused<T: Debug>(result: Result<T, StoreError>) {
+    assert!(matches!(&result, Err(StoreError::Unavailable(text)) if text.contains("read-only")), "{result:?}");
+}
+
+/// The tests' account is `root`, which `read_only` does not stop.
+#[tokio::test]
+async fn an_administrator_writes_nothing_once_the_server_is_read_only() {
+    let server = TestMySql::start();
+    let store = TestStore::mysql_on(&server).await;
+    let (outbox, admin, lanes) = (&store.outbox, &store.admin, [lane(TOPIC, 9)]);
+    store.publish(vec![draft(TOPIC); 2]).await;
+    let claim = store.claim_one().await;
+    let delivered = [settlement(&claim, Transition::Delivered)];
+    store.execute("alter procedure outbox_publish_with comment 'old'").await.unwrap();
+    let mut observer = store.mysql_connection().await;
+    let content = "checksum table outbox, outbox_control; show tables; select routine_comment from information_schema.routines \
+                   where routine_schema = database()";
+    let before = texts(&mut observer, content).await;
+
+    server.execute("set global read_only = 1").unwrap();
+
+    is_refused(outbox.claim(&lanes, LEASE, LAPSES_MAX).await);
+    is_refused(outbox.due_topics().await);
+    is_refused(outbox.renew(&[held(&claim)], LEASE).await);
+    is_refused(outbox.settle(&delivered).await);
+    is_refused(admin.purge(Finished::Delivered, Duration::ZERO, 10).await);
+    is_refused(admin.pause(TOPIC).await);
+    is_refused(admin.ping().await);
+    is_refused(migrate(&StoreOptions { table: TableName::parse("new").unwrap(), ..store.options.clone() }).await);
+    migrate(&store.options).await.expect("a relay starts, and waits");
+    assert!(migrate_explicitly(&store.options).await.unwrap().1.pending.is_some());
+    assert_eq!(texts(&mut observer, content).await, before);
+    assert_eq!(store.state_of(claim.message.id).await, State::Processing, "reading still works");
+
+    server.execute("set global read_only = 0").unwrap();
+    assert_eq!(outbox.settle(&delivered).await.unwrap(), [LeaseStatus::Held]);
+
+    // A switchover locks the tables first, so a claim can start on a primary and end on a replica.
+    let patient = StoreOptions { lock_timeout: LEASE, statement_timeout: LEASE, ..store.options.clone() };
+    let relay = Store::connect(&patient).await.unwrap().outbox;
+    let mut operator = store.mysql_connection().await;
+    run(&mut operator, "flush tables with read lock").await;
+    let claiming = tokio::spawn(async move { relay.claim(&lanes, LEASE, LAPSES_MAX).await });
+    let waiting = "select id from information_schema.processlist where state like 'Waiting for%lock'";
+    until("the claim waits", async || !texts(&mut observer, waiting).await.is_empty()).await;
+    run(&mut operator, "set global read_only = 1; unlock tables").await;
+    is_refused(claiming.await.unwrap());
+    assert_eq!(texts(&mut observer, "select attempts from outbox where state = 'pending'").await, ["0"]);
+}
+
+#[tokio::test]
+async fn an_idle_relay_gives_up_all_its_connections_to_a_read_only_server() {
+    let mut server = TestMySql::start();
+    let store = TestStore::mysql_on(&server).await;
+    let mut observer = store.mysql_connection().await;
+    store.outbox.due_topics().await.unwrap();
+    store.admin.stats().await.unwrap();
+    let connections = "select id from information_schema.processlist where db = database() and id <> connection_id()";
+    let old = texts(&mut observer, connections).await;
+
+    run(&mut observer, "set global read_only = 1").await;
+    is_refused(store.outbox.due_topics().await);
+    store.admin.stats().await.unwrap();
+
+    let are_closed = async || texts(&mut observer, connections).await.iter().all(|id| !old.contains(id));
+    until("the connections are closed, so that the next ones follow the host name", are_closed).await;
+    drop(observer);
+
+    // Aurora's readers set `innodb_read_only`.
+    server.restart_with("innodb-read-only=1");
+    assert_eq!(failures(&store.options).await, "writable: the server is read-only\n");
+    is_refused(Store::connect(&store.options).await.unwrap().outbox.due_topics().await);
+}

@@ -1,13 +1,13 @@
 use std::io::{Read, Write};
-use std::net::{Shutdown, TcpStream};
+use std::net::Shutdown;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use outboxd::plugin::{OnePlugin, SandboxOptions};
+use outboxd::plugin::OnePlugin;
 use outboxd_core::Outcome;
 
 use crate::guest::gets_its_payload;
-use crate::harness::{call, error, load, load_with, options, word};
+use crate::harness::{call, error, load, word};
 use crate::server::{Server, answer, read_request};
 
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -79,64 +79,6 @@ async fn a_connection_that_its_target_has_closed_is_given_up_without_another_req
     assert_is_answered(&plugin, &server).await;
 
     assert_eq!(was_read.recv_timeout(PATIENCE), Ok(Some(0)));
-}
-
-/// A body that is larger than the buffers of the sockets.
-const BYTES: u64 = 16 << 20;
-
-/// Loads a plugin that posts [`BYTES`] to a target that answers at once, and hands each unread body over.
-async fn answered_early(limits: &str) -> (OnePlugin, Server, mpsc::Receiver<TcpStream>) {
-    let (hand_over, handed) = mpsc::channel();
-    let server = Server::silent(move |stream, _| {
-        let mut head = vec![];
-        while !head.ends_with(b"\r\n\r\n") {
-            assert_eq!(stream.take(1).read_to_end(&mut head).unwrap(), 1);
-        }
-        stream.write_all(b"HTTP/1.1 202 Accepted\r\ncontent-length: 0\r\n\r\n").unwrap();
-        hand_over.send(stream.try_clone().unwrap()).unwrap();
-    });
-    let (url, length) = (server.url(), server.url().len());
-    let posts_its_memory = format!(
-        r#"(import "outboxd:plugin/http@1.0.0" "send" (func $send (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i64 i32)))
-        (data (i32.const 1024) "POST{url}")
-        (func $main (result i32)
-          (drop (memory.grow (i32.const 256)))
-          (call $send (i32.const 1024) (i32.const 4) (i32.const 1028) (i32.const {length}) (i32.const 0) (i32.const 0)
-            (i32.const 0) (i32.const {BYTES}) (i32.const 0) (i64.const 0) (i32.const 256))
-          (call $ok))"#
-    );
-    let manifest = format!("[limits]\nupload = \"16MiB\"\ncpu = \"3s\"\n{limits}\n[grants]\nhosts = [\"{url}\"]");
-    let options = SandboxOptions { payload_bytes_max: BYTES, ..options() };
-    (load_with(options, &posts_its_memory, &manifest).await.unwrap(), server, handed)
-}
-
-/// Counts the bytes that come of a body.
-fn received(body: TcpStream) -> u64 {
-    std::io::copy(&mut body.take(BYTES), &mut std::io::sink()).unwrap()
-}
-
-#[tokio::test]
-async fn a_target_that_answers_before_it_has_read_the_body_gets_all_of_it() {
-    let (plugin, _server, bodies) = answered_early("").await;
-
-    // The second request must not queue up behind the rest of the first.
-    for _ in 0..2 {
-        assert_eq!(call(&plugin, "{}").await.http_status, Some(202));
-    }
-
-    for _ in 0..2 {
-        assert_eq!(received(bodies.recv_timeout(PATIENCE).unwrap()), BYTES);
-    }
-}
-
-#[tokio::test]
-async fn a_body_that_its_target_leaves_unread_is_cut_at_the_deadline() {
-    let (plugin, _server, bodies) = answered_early("deadline = \"4s\"").await;
-    assert_eq!(call(&plugin, "{}").await.http_status, Some(202));
-
-    tokio::time::sleep(Duration::from_secs(5)).await;
-
-    assert!(received(bodies.recv_timeout(PATIENCE).unwrap()) < BYTES);
 }
 
 #[tokio::test]

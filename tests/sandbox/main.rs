@@ -8,6 +8,8 @@ mod compiler;
 mod connections;
 /// The facts that a plugin is told.
 mod contract;
+/// Responses that arrive before the request body is sent.
+mod early;
 /// What leaves a plugin, and what comes back.
 mod egress;
 mod folder;

@@ -51,6 +51,7 @@ async fn a_success_with_an_odd_head_is_an_answer() {
         "HTTP/1.1 200 OK\r\nx-spaced : a\r\ncontent-length: 0\r\n\r\n",
         "HTTP/1.1 200 OK\r\ncontent-length: none\r\n\r\n",
         "HTTP/1.1 200 OK\r\ncontent-length: 1\r\ncontent-length: 2\r\n\r\nab",
+        "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\ncontent-length: none\r\n\r\n",
         many,
     ] {
         let handled = sent("POST", "", says(head)).await;
@@ -107,15 +108,39 @@ async fn half_of_what_a_request_asked_for_is_an_error() {
 }
 
 #[tokio::test]
-async fn a_header_of_the_answer_says_why_its_body_was_cut() {
-    let server = Server::start(|stream, _| answer(stream, "200 OK", &"z".repeat(5000)));
-    let manifest = format!("[limits]\ndownload = \"10B\"\n[grants]\nhosts = [\"{}\"]", server.url());
-    // The guest reads the last header's name.
-    let last = "(i32.add (i32.load (i32.const 136)) (i32.mul (i32.sub (i32.load (i32.const 140)) (i32.const 1)) (i32.const 16)))";
-    let tell = format!("(call $cancel (i32.load {last}) (i32.load offset=4 {last}))");
-    let plugin = load(&sends_with("POST", &server.url(), &[], "", &tell), &manifest).await.unwrap();
+async fn a_header_says_why_the_body_is_cut_or_missing() {
+    let large = Server::start(|stream, _| answer(stream, "200 OK", &"z".repeat(5000)));
+    let odd = Server::start(|stream, _| says("HTTP/1.1 200 OK\r\ncontent-length: none\r\n\r\nerror")(stream));
+    for server in [large, odd] {
+        let manifest = format!("[limits]\ndownload = \"10B\"\n[grants]\nhosts = [\"{}\"]", server.url());
+        // The guest reads the last header's name.
+        let last = "(i32.add (i32.load (i32.const 136)) (i32.mul (i32.sub (i32.load (i32.const 140)) (i32.const 1)) (i32.const 16)))";
+        let tell = format!("(call $cancel (i32.load {last}) (i32.load offset=4 {last}))");
+        let plugin = load(&sends_with("POST", &server.url(), &[], "", &tell), &manifest).await.unwrap();
+
+        let handled = call(&plugin, "{}").await;
+
+        assert!(error(&handled.outcome).starts_with("outboxd-cut"), "{handled:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_success_whose_head_never_ends_is_a_receipt_within_the_plugins_timeout() {
+    let server = Server::start(|stream, _| drop(stream.write_all(b"HTTP/1.1 200 OK\r\nserver: slow\r\n")));
+    let with_timeout = sends("POST", &server.url(), TELL)
+        .replace("(i32.const 0) (i64.const 0) (i32.const 128)", "(i32.const 1) (i64.const 2000) (i32.const 128)");
+    let plugin = load(&with_timeout, &format!("[grants]\nhosts = [\"{}\"]", server.url())).await.unwrap();
 
     let handled = call(&plugin, "{}").await;
 
-    assert!(error(&handled.outcome).starts_with("outboxd-cut"), "{handled:?}");
+    assert_eq!((word(&handled.outcome), handled.http_status), ("cancelled", Some(200)), "{handled:?}");
+}
+
+#[tokio::test]
+async fn a_switch_of_protocols_or_a_status_of_four_digits_is_no_response() {
+    for head in ["HTTP/1.1 101 Switching Protocols\r\nupgrade: websocket\r\n\r\n", "HTTP/1.1 2000 OK\r\n\r\n"] {
+        let handled = sent("POST", "", says(head)).await;
+
+        assert!(error(&handled.outcome).starts_with("6 [not valid HTTP"), "{head:?}: {handled:?}");
+    }
 }

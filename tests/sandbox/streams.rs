@@ -8,7 +8,7 @@ use crate::server::{Server, answer};
 
 /// A guest that POSTs `chunks` chunks of 4 KiB through `wasi:http`, and announces `length` if there is one. It cancels
 /// with the status of the answer; if a stream closes under it, it retries.
-fn posts(address: &std::net::SocketAddr, chunks: u32, length: Option<u64>) -> String {
+pub(crate) fn posts(address: &std::net::SocketAddr, chunks: u32, length: Option<u64>) -> String {
     let authority = address.to_string();
     let (authority_len, path_at) = (authority.len(), 1024 + authority.len());
     let digits = length.map(|length| length.to_string()).unwrap_or_default();

@@ -15,7 +15,7 @@ mod refusal;
 /// The bytes are read as the start of an answer, as `Retry-After`, as an error of AWS and as an error of Redis.
 pub fn try_one(bytes: &[u8]) {
     if let Some(status) = raw_status(bytes) {
-        assert!(bytes.starts_with(b"HTTP/1.") && &bytes[9..12] == status.as_str().as_bytes());
+        assert!(bytes.windows(12).any(|line| line.starts_with(b"HTTP/1.") && &line[9..] == status.as_str().as_bytes()));
         assert!(!status.is_informational());
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Empty};
 use outboxd_core::Target;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
@@ -21,6 +22,11 @@ pub(crate) type RequestBody = UnsyncBoxBody<Bytes, EgressError>;
 
 /// The body of an answer as it comes in, not yet counted.
 pub(crate) type AnswerBody = UnsyncBoxBody<Bytes, EgressError>;
+
+/// A request or response body without bytes.
+pub(super) fn empty() -> UnsyncBoxBody<Bytes, EgressError> {
+    Empty::new().map_err(|never| match never {}).boxed_unsync()
+}
 
 /// Takes bytes from a budget. A budget that is too small stays as it is.
 pub(crate) fn take(left: &AtomicU64, bytes: usize) -> bool {
@@ -144,7 +150,7 @@ mod tests {
     use std::task::Waker;
 
     use futures::channel::mpsc;
-    use http_body_util::{BodyExt, StreamBody};
+    use http_body_util::StreamBody;
     use tokio::sync::Semaphore;
 
     use super::*;

@@ -2,11 +2,10 @@
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use http::header::{HOST, HeaderValue};
-use http::{Request, Response, StatusCode, Uri};
+use http::{Request, Response, Uri};
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1};
 use hyper::rt::Write as _;
@@ -16,23 +15,24 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::body::RequestBody;
 use super::destination::Destination;
 use super::error::EgressError;
-use super::stream::{Stream, Traffic};
+use super::progress::{Progress, TrackedBody};
+use super::stream::Stream;
 
 const RESPONSE_HEADERS_MAX: usize = 128;
 const RESPONSE_HEAD_BYTES_MAX: usize = 64 << 10;
 
 pub(super) struct Connection {
-    sender: http1::SendRequest<RequestBody>,
+    sender: http1::SendRequest<TrackedBody>,
     /// Reads and writes when it is polled. None once the connection has closed.
-    io: Option<Box<http1::Connection<TokioIo<Stream>, RequestBody>>>,
-    traffic: Arc<Traffic>,
+    io: Option<Box<http1::Connection<TokioIo<Stream>, TrackedBody>>>,
+    progress: Progress,
     /// A connection without a permit is closed after its first request.
     permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Connection {
     pub(super) async fn over(stream: Stream, permit: Option<OwnedSemaphorePermit>) -> Result<Connection, EgressError> {
-        let traffic = stream.traffic();
+        let progress = stream.progress();
         let handshake = http1::Builder::new()
             .max_headers(RESPONSE_HEADERS_MAX)
             .max_buf_size(RESPONSE_HEAD_BYTES_MAX)
@@ -42,17 +42,15 @@ impl Connection {
             .ignore_invalid_headers_in_responses(true)
             .handshake(TokioIo::new(stream));
         let (sender, io) = handshake.await.map_err(|error| EgressError::Protocol(error.to_string()))?;
-        Ok(Connection { sender, io: Some(Box::new(io)), traffic, permit })
+        Ok(Connection { sender, io: Some(Box::new(io)), progress, permit })
     }
 
     /// Sends a request and waits for the head of its answer. The error gives a request back if none of it was written.
     pub(super) async fn send(
         &mut self,
         request: Request<RequestBody>,
-    ) -> Result<Response<Incoming>, TrySendError<Request<RequestBody>>> {
-        // A request that is never written must not pass for the one before it.
-        self.traffic.raw_status.forget();
-        let mut answer = pin!(self.sender.try_send_request(request));
+    ) -> Result<Response<Incoming>, TrySendError<Request<TrackedBody>>> {
+        let mut answer = pin!(self.sender.try_send_request(self.progress.track(request)));
         poll_fn(|cx| {
             self.drive(cx);
             answer.as_mut().poll(cx)
@@ -60,11 +58,11 @@ impl Connection {
         .await
     }
 
-    /// Carries the rest of a request and of its answer, until both are complete or the connection closes.
+    /// Reads the rest of a response, until it is complete or the connection closes.
     pub(super) async fn finish(&mut self) {
         poll_fn(|cx| {
             self.drive(cx);
-            if self.is_closed() || self.is_done() { Poll::Ready(()) } else { Poll::Pending }
+            if self.is_closed() || self.sender.is_ready() { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
     }
@@ -72,7 +70,7 @@ impl Connection {
     /// Tells whether a request can be sent. The connection wakes no task afterwards.
     pub(super) fn is_idle(&mut self) -> bool {
         self.drive(&mut Context::from_waker(Waker::noop()));
-        !self.is_closed() && self.is_done()
+        !self.is_closed() && self.sender.is_ready() && !self.progress.is_reset()
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -83,18 +81,17 @@ impl Connection {
         self.permit.is_some()
     }
 
-    /// The status of the last answer, even if the rest of its head is no HTTP.
-    pub(super) fn status(&self) -> Option<StatusCode> {
-        self.traffic.raw_status.status()
+    pub(super) fn progress(&self) -> Progress {
+        self.progress.clone()
     }
 
-    /// hyper is ready as soon as an answer is complete, even if the target has answered before it read the request's body.
-    fn is_done(&self) -> bool {
-        self.sender.is_ready() && !self.traffic.is_writing()
+    /// hyper is ready for another request as soon as a response is complete, even if this is still true.
+    pub(super) fn is_uploading(&self) -> bool {
+        self.progress.is_uploading()
     }
 
     /// An error reaches the request or the body that it concerns by itself.
-    fn drive(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn drive(&mut self, cx: &mut Context<'_>) {
         self.io.take_if(|io| Pin::new(io).poll(cx).is_ready());
     }
 }

@@ -20,6 +20,8 @@ pub(crate) enum EgressError {
     BetweenBytesTimeout,
     /// The guest's own time for the whole exchange is over.
     Timeout,
+    /// The target responded with this success status before it had the request body, and the rest could not be sent.
+    UploadCut(u16),
     /// The guest ended its body early, or wrote more than it announced.
     BodyLength,
     /// The guest's method or header is not valid HTTP; nothing was sent.
@@ -48,6 +50,10 @@ impl fmt::Display for EgressError {
             EgressError::FirstByteTimeout => f.write_str("no answer in time"),
             EgressError::BetweenBytesTimeout => f.write_str("the answer stopped half-way"),
             EgressError::Timeout => f.write_str("no whole answer in the time the plugin allowed"),
+            EgressError::UploadCut(status) => write!(
+                f,
+                "the target responded {status} early, but the upload did not finish; it must read the whole request body or close the connection"
+            ),
             EgressError::BodyLength => f.write_str("the request body has another length than its content-length"),
             EgressError::Malformed(why) | EgressError::Protocol(why) => write!(f, "not valid HTTP: {why}"),
         }
@@ -94,6 +100,7 @@ impl EgressError {
             EgressError::Tls(_) => Wasi::TlsProtocolError,
             EgressError::Certificate(_) => Wasi::TlsCertificateError,
             EgressError::FirstByteTimeout | EgressError::Timeout => Wasi::HttpResponseTimeout,
+            EgressError::UploadCut(_) => Wasi::ConnectionWriteTimeout,
             EgressError::BetweenBytesTimeout => Wasi::ConnectionReadTimeout,
             EgressError::Malformed(_) | EgressError::Protocol(_) => Wasi::HttpProtocolError,
         }

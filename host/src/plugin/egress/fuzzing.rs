@@ -52,8 +52,8 @@ pub fn filled_url(written: &str, secret: &str, bound_to: HostPattern) -> Result<
 
 /// The status that the first bytes of an answer tell.
 pub fn raw_status(bytes: &[u8]) -> Option<StatusCode> {
-    let raw = RawStatus::default();
-    raw.begin(bytes);
+    let mut raw = RawStatus::default();
+    raw.scan(bytes);
     raw.status()
 }
 

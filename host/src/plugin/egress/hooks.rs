@@ -14,6 +14,7 @@ use super::error::EgressError;
 use super::policy;
 use super::receipt::is_receipt;
 use super::upload::{UploadBody, pump};
+use super::waits::{Timeouts, Waits};
 
 /// Guests write their bodies in pieces of at most this size. Bytes.
 pub(crate) const BODY_CHUNK_BYTES: usize = 64 << 10;
@@ -77,7 +78,13 @@ impl WasiHttpHooks for EgressHooks {
         };
         let options = options.unwrap_or_default();
         let call = self.call.clone();
-        let waits = call.waits(options.connect_timeout, options.first_byte_timeout, options.between_bytes_timeout);
+        let timeouts = Timeouts {
+            connect: options.connect_timeout,
+            first_byte: options.first_byte_timeout,
+            between_bytes: options.between_bytes_timeout,
+            total: None,
+        };
+        let waits = Waits::new(timeouts, call.deadline, call.ends);
         Box::new(async move {
             let body = UploadBody::new(pieces, length).boxed_unsync();
             let response = call.send(ticket, body, waits).await.map_err(|error| error.to_wasi())?;

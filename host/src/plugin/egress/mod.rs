@@ -4,7 +4,7 @@
 //! name leads to. [`connector`] resolves a name once, and connects only to an admitted address.
 //!
 //! A version sends through its [`gateway`], which owns a [`pool`] of connections. [`call`] holds the budget of one call;
-//! [`send`] carries a request out under it, [`hooks`] does so for `wasi:http`, [`tcp`] for raw connections,
+//! [`send`] admits a request under it for a [`round_trip`], [`hooks`] does so for `wasi:http`, [`tcp`] for raw connections,
 //! [`broker_send`] for brokers. [`notes`] tells the outcome what was seen. [`aws`] signs a request that asks for it.
 //!
 //! Absent on purpose: redirects, proxies from the environment, decompression, HTTP/2.
@@ -19,6 +19,7 @@ mod call;
 mod connection;
 mod connector;
 mod destination;
+mod early;
 mod error;
 mod exchanges;
 pub(super) mod fuzzing;
@@ -30,7 +31,9 @@ mod origin;
 mod percent;
 mod policy;
 mod pool;
+mod progress;
 mod receipt;
+mod round_trip;
 mod script;
 mod send;
 mod sigv4;
@@ -41,6 +44,7 @@ mod tcp_peer;
 mod tls;
 mod upload;
 mod url;
+mod waits;
 mod whole;
 
 pub use addresses::{AddressGuard, faces, is_public};

@@ -33,7 +33,7 @@ impl Pool {
         self.0.lock().connections.get_mut(destination)?.pop().map(|(_, connection)| connection)
     }
 
-    /// Takes a connection back after the head of an answer. Most bodies come with their head; a task carries the
+    /// Takes a connection back after its upload and the head of the response. Most bodies come with their head; a task carries the
     /// others, until the call `ends`.
     pub(super) fn put_back(self: &Arc<Self>, destination: Destination, mut connection: Connection, ends: Instant) {
         if connection.is_idle() {

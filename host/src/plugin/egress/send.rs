@@ -1,18 +1,15 @@
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use http::header::{HeaderMap, HeaderValue, USER_AGENT};
-use http::{Method, Request, Response, StatusCode};
-use http_body_util::{BodyExt, Empty};
+use http::{Method, Request, Response};
 use outboxd_core::Target;
 use secrecy::ExposeSecret;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tracing::debug;
 
-use super::aws;
-use super::body::{AnswerBody, BodyWaits, RequestBody, ResponseBody};
+use super::body::{RequestBody, ResponseBody};
 use super::call::CallEgress;
-use super::connection::to_origin_form;
 use super::destination::Destination;
 use super::error::EgressError;
 use super::exchanges::PendingExchange;
@@ -21,37 +18,9 @@ use super::origin::Asked;
 use super::policy::{self, Piece};
 use super::receipt::is_receipt;
 use super::script::WrittenUrl;
-use super::sigv4::AwsSigner;
 use super::target::{Awaited, Signal};
 use super::url::Url;
-
-const CONNECT_MAX: Duration = Duration::from_secs(10);
-pub(super) const WAIT_MIN: Duration = Duration::from_millis(1);
-
-/// The waits of one exchange: as long as the guest wishes, within its call's deadline.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Waits {
-    connect: Duration,
-    first_byte: Duration,
-    between_bytes: Duration,
-}
-
-impl Waits {
-    /// A target has two thirds of the deadline if the guest names no time: the rest is left to report its silence.
-    fn within(
-        deadline: Duration,
-        connect: Option<Duration>,
-        first_byte: Option<Duration>,
-        between_bytes: Option<Duration>,
-    ) -> Self {
-        let answer = |wish: Option<Duration>| wish.unwrap_or(deadline * 2 / 3).min(deadline).max(WAIT_MIN);
-        Waits {
-            connect: connect.unwrap_or(CONNECT_MAX).clamp(WAIT_MIN, CONNECT_MAX),
-            first_byte: answer(first_byte),
-            between_bytes: answer(between_bytes),
-        }
-    }
-}
+use super::waits::Waits;
 
 /// A request that passed the guard and may be sent.
 pub(crate) struct Ticket {
@@ -157,16 +126,6 @@ impl CallEgress {
         Ok(Some(filled))
     }
 
-    /// The waits of an exchange, by the guest's wishes.
-    pub(super) fn waits(
-        &self,
-        connect: Option<Duration>,
-        first_byte: Option<Duration>,
-        between_bytes: Option<Duration>,
-    ) -> Waits {
-        Waits::within(self.deadline, connect, first_byte, between_bytes)
-    }
-
     /// Sends an admitted request and waits for the head of the answer.
     pub(super) async fn send(
         &self,
@@ -178,7 +137,7 @@ impl CallEgress {
         let started = Instant::now();
         let method = request.method().clone();
         let awaited = Awaited::new(&self.target_status);
-        let sent = self.exchange(&destination, request.map(|()| body), waits).await;
+        let sent = self.round_trip(&destination, request.map(|()| body), waits).await;
         match &sent {
             Ok(response) => {
                 let status = response.status().as_u16();
@@ -197,72 +156,10 @@ impl CallEgress {
         }
         let response = sent?;
         self.last_response.begin(response.status().as_u16());
-        // A target that has the message but lets its answer drip must not hold the call until it counts as failed.
-        let until = is_receipt(&method, response.status()).then(|| self.ends - self.deadline / 6);
-        let waits = BodyWaits { between_bytes: waits.between_bytes, until };
+        let waits = waits.of_body(is_receipt(&method, response.status()));
         let (left, record) = (self.download_left.clone(), self.last_response.clone());
         let target_status = self.target_status.clone();
         Ok(response.map(|body| ResponseBody::new(body, left, record, target_status, waits, under_way)))
-    }
-
-    async fn exchange(
-        &self,
-        destination: &Destination,
-        mut request: Request<RequestBody>,
-        waits: Waits,
-    ) -> Result<Response<AnswerBody>, EgressError> {
-        let pool = match &self.gateway.transport {
-            Transport::Network(pool) => pool,
-            Transport::Script(script) => return Box::pin(script.answer(request)).await,
-        };
-        if let Some(signer) = request.extensions_mut().remove::<AwsSigner>() {
-            request = Box::pin(aws::signed(request, &signer)).await?;
-        }
-        to_origin_form(&mut request, destination);
-        let method = request.method().clone();
-        loop {
-            let kept = pool.take(destination);
-            let was_kept = kept.is_some();
-            let mut connection = match kept {
-                Some(connection) => connection,
-                // The rare ways are boxed: each request would otherwise copy their state along with its own.
-                None => Box::pin(timeout(waits.connect, self.gateway.connector.connect(destination)))
-                    .await
-                    .map_err(|_| EgressError::ConnectTimeout)??,
-            };
-            let error = match timeout(waits.first_byte, connection.send(request)).await {
-                Ok(Ok(response)) => {
-                    pool.put_back(destination.clone(), connection, self.ends);
-                    let broken = |error: hyper::Error| EgressError::Protocol(format!("the answer broke off: {error}"));
-                    return Ok(response.map(|body| body.map_err(broken).boxed_unsync()));
-                }
-                Ok(Err(mut error)) => match error.take_message().filter(|_| was_kept) {
-                    // The target had closed the idle connection. Only a request that was never written is sent again.
-                    Some(unwritten) => {
-                        request = unwritten;
-                        continue;
-                    }
-                    None => cause(error.error()),
-                },
-                Err(_) => EgressError::FirstByteTimeout,
-            };
-            return self.receipt_in_spite_of(error, &method, connection.status());
-        }
-    }
-
-    /// An answer without headers and body, if its status came before the error and tells enough.
-    fn receipt_in_spite_of(
-        &self,
-        error: EgressError,
-        method: &Method,
-        status: Option<StatusCode>,
-    ) -> Result<Response<AnswerBody>, EgressError> {
-        let may_count = matches!(error, EgressError::Protocol(_) | EgressError::FirstByteTimeout);
-        let Some(status) = status.filter(|status| may_count && is_receipt(method, *status)) else { return Err(error) };
-        self.remember(&error);
-        let mut response = Response::new(Empty::new().map_err(|never| match never {}).boxed_unsync());
-        *response.status_mut() = status;
-        Ok(response)
     }
 }
 
@@ -270,40 +167,5 @@ impl CallEgress {
 fn end(listed: Option<PendingExchange>, answer: impl ToString) {
     if let Some(listed) = listed {
         listed.end(answer);
-    }
-}
-
-/// Finds our own error inside the client's.
-fn cause(error: &(dyn std::error::Error + 'static)) -> EgressError {
-    let mut next = Some(error);
-    let mut last = error.to_string();
-    while let Some(error) = next {
-        if let Some(ours) = error.downcast_ref::<EgressError>() {
-            return ours.clone();
-        }
-        if error.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_parse_too_large) {
-            return EgressError::Protocol("the head of the answer is too large".into());
-        }
-        last = error.to_string();
-        next = error.source();
-    }
-    EgressError::Protocol(last)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_slow_target_has_as_long_as_the_call_may_take() {
-        let seconds = Duration::from_secs;
-        let first_byte =
-            |deadline, wish: Option<u64>| Waits::within(deadline, None, wish.map(seconds), None).first_byte;
-
-        assert_eq!(first_byte(seconds(15), None), seconds(10));
-        assert_eq!(first_byte(seconds(60), None), seconds(40));
-        assert_eq!(first_byte(seconds(60), Some(55)), seconds(55));
-        assert_eq!(first_byte(seconds(60), Some(70)), seconds(60));
-        assert_eq!(first_byte(seconds(60), Some(0)), WAIT_MIN);
     }
 }

@@ -1,30 +1,24 @@
 //! The bytes of a connection to a target.
+//!
+//! hyper gives a connection up as soon as one direction ends. The stream keeps the other direction going: a response that
+//! arrived before a reset is still read, and a target that accepted a request and closed its own side still gets the body.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
-use super::receipt::RawStatus;
+use super::progress::Progress;
 
-/// Carries the bytes, and notes what hyper does not tell about them.
+/// Carries the bytes, and notes their [`Progress`].
 pub(super) struct Stream {
     carrier: Carrier,
-    traffic: Arc<Traffic>,
-    /// A request was sent, and nothing came since: the next bytes begin its answer.
-    has_asked: bool,
-}
-
-/// The notes of a [`Stream`].
-#[derive(Default)]
-pub(super) struct Traffic {
-    pub(super) raw_status: RawStatus,
-    is_writing: AtomicBool,
+    progress: Progress,
+    /// The target has closed its side. hyper learns of it when the upload has ended.
+    defers_eof: bool,
 }
 
 /// The bytes' way, encrypted or not.
@@ -35,66 +29,96 @@ pub(super) enum Carrier {
 
 impl Stream {
     pub(super) fn new(carrier: Carrier) -> Stream {
-        Stream { carrier, traffic: Arc::default(), has_asked: false }
+        Stream { carrier, progress: Progress::default(), defers_eof: false }
     }
 
-    pub(super) fn traffic(&self) -> Arc<Traffic> {
-        self.traffic.clone()
+    pub(super) fn progress(&self) -> Progress {
+        self.progress.clone()
+    }
+
+    /// Turns a write that met a reset into `discarded`. The next read returns the response, or else the failure.
+    fn ignore_reset<T>(&self, written: io::Result<T>, discarded: T) -> io::Result<T> {
+        match written {
+            Err(error) if is_reset(&error) => {
+                self.progress.note_reset();
+                Ok(discarded)
+            }
+            written => written,
+        }
     }
 }
 
-impl Traffic {
-    /// Tells whether a part of a request still waits in a buffer of hyper or of TLS.
-    pub(super) fn is_writing(&self) -> bool {
-        self.is_writing.load(Relaxed)
-    }
+fn is_reset(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset | ErrorKind::ConnectionAborted)
 }
 
 impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let (this, before) = (self.get_mut(), buffer.filled().len());
-        let polled = match &mut this.carrier {
+        let read = ready!(match &mut this.carrier {
             Carrier::Plain(tcp) => Pin::new(tcp).poll_read(cx, buffer),
             Carrier::Tls(tls) => Pin::new(tls).poll_read(cx, buffer),
+        });
+        let bytes = &buffer.filled()[before..];
+        this.progress.note_read(bytes);
+        let is_eof = match &read {
+            Ok(()) => bytes.is_empty(),
+            Err(error) if is_reset(error) => {
+                this.progress.note_reset();
+                false
+            }
+            Err(error) => error.kind() == ErrorKind::UnexpectedEof,
         };
-        let came = &buffer.filled()[before..];
-        if this.has_asked && !came.is_empty() {
-            this.has_asked = false;
-            this.traffic.raw_status.begin(came);
-        }
-        polled
+        this.defers_eof =
+            is_eof && this.progress.is_uploading() && this.progress.status().is_some_and(|status| status.is_success());
+        if this.defers_eof { Poll::Pending } else { Poll::Ready(read) }
     }
 }
 
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        if !this.has_asked {
-            this.has_asked = true;
-            // The answer before belongs to another request.
-            this.traffic.raw_status.forget();
-        }
-        this.traffic.is_writing.store(true, Relaxed);
-        match &mut this.carrier {
+        this.progress.note_write();
+        let written = ready!(match &mut this.carrier {
             Carrier::Plain(tcp) => Pin::new(tcp).poll_write(cx, bytes),
             Carrier::Tls(tls) => Pin::new(tls).poll_write(cx, bytes),
-        }
+        });
+        Poll::Ready(this.ignore_reset(written, bytes.len()))
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        let polled = match &mut this.carrier {
+        let flushed = ready!(match &mut this.carrier {
             Carrier::Plain(tcp) => Pin::new(tcp).poll_flush(cx),
             Carrier::Tls(tls) => Pin::new(tls).poll_flush(cx),
-        };
-        this.traffic.is_writing.store(polled.is_pending(), Relaxed);
-        polled
+        });
+        this.ignore_reset(flushed, ())?;
+        this.progress.note_flush();
+        if this.defers_eof && !this.progress.is_uploading() {
+            this.defers_eof = false;
+            cx.waker().wake_by_ref();
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.get_mut().carrier {
             Carrier::Plain(tcp) => Pin::new(tcp).poll_shutdown(cx),
             Carrier::Tls(tls) => Pin::new(tls).poll_shutdown(cx),
+        }
+    }
+}
+
+impl Drop for Stream {
+    /// Resets the connection of an abandoned upload. The kernel would otherwise keep the socket and megabytes of unsent
+    /// data for as long as the target does not read.
+    fn drop(&mut self) {
+        if self.progress.is_uploading() {
+            let tcp = match &self.carrier {
+                Carrier::Plain(tcp) => tcp,
+                Carrier::Tls(tls) => tls.get_ref().0,
+            };
+            tcp.set_zero_linger().ok();
         }
     }
 }

@@ -49,6 +49,7 @@ pub(super) fn is_to_blame(error: &EgressError) -> bool {
         | EgressError::FirstByteTimeout
         | EgressError::BetweenBytesTimeout
         | EgressError::Timeout
+        | EgressError::UploadCut(_)
         | EgressError::Protocol(_) => true,
         EgressError::Denied(_)
         | EgressError::RequestsSpent
@@ -222,6 +223,7 @@ mod tests {
             EgressError::FirstByteTimeout,
             EgressError::BetweenBytesTimeout,
             EgressError::Timeout,
+            EgressError::UploadCut(200),
             EgressError::Protocol(why()),
         ];
         let says_nothing = [

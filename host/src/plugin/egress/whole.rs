@@ -3,18 +3,16 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
-use http::header::{HeaderName, HeaderValue};
 use http_body_util::{BodyExt, Full};
 use tokio::time::{Instant, timeout_at};
 
 use super::body::{ResponseBody, take};
 use super::call::CallEgress;
 use super::error::EgressError;
-use super::receipt::is_receipt;
-use super::send::{Ticket, WAIT_MIN};
+use super::receipt::{is_receipt, mark_cut};
+use super::send::Ticket;
+use super::waits::{Timeouts, Waits};
 
-/// Tells the guest, in an answer's head, why the body is not whole.
-const CUT: HeaderName = HeaderName::from_static("outboxd-cut");
 /// A cut body is handed over up to this size: it only explains the status, and has to fit into the guest. Bytes.
 const CUT_BYTES_MAX: usize = 64 << 10;
 
@@ -33,25 +31,21 @@ impl CallEgress {
             return Err(error);
         }
         let method = ticket.method().clone();
-        let until = total.map(|total| Instant::now() + total.max(WAIT_MIN));
+        let waits = Waits::new(Timeouts { total, ..Timeouts::default() }, self.deadline, self.ends);
         let body = Full::new(body).map_err(|never| match never {}).boxed_unsync();
-        // The guest's time for the whole is also the limit for each part.
-        let sent = self.send(ticket, body, self.waits(None, total, total));
-        let sent = within(until, sent).await.unwrap_or_else(|error| Err(self.noted(error)));
-        let (mut head, body) = sent?.into_parts();
+        let (mut head, body) = self.send(ticket, body, waits).await?.into_parts();
         let may_be_cut = is_receipt(&method, head.status);
         // A body that fits into no guest would end the call, and a message that has arrived would come again.
         let guest_max = if may_be_cut { self.memory_max / 4 } else { self.memory_max };
         let bytes_max = self.download_left.load(Ordering::Acquire).min(guest_max);
-        let (mut bytes, cut) = read(body, usize::try_from(bytes_max).unwrap_or(usize::MAX), until).await;
+        let (mut bytes, cut) = read(body, usize::try_from(bytes_max).unwrap_or(usize::MAX), waits.until).await;
         if let Some(error) = cut {
             if !may_be_cut {
                 return Err(self.noted(error));
             }
             self.remember(&error);
             bytes.truncate(CUT_BYTES_MAX);
-            let why = HeaderValue::from_str(&error.to_string());
-            head.headers.insert(CUT, why.unwrap_or(HeaderValue::from_static("it broke off")));
+            mark_cut(&mut head.headers, &error);
         }
         Ok((head.status.as_u16(), head.headers, bytes.freeze()))
     }

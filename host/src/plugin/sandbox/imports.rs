@@ -161,7 +161,10 @@ fn to_wit(error: &EgressError) -> wit::http::HttpError {
         EgressError::Dns(_) => HttpError::Dns,
         EgressError::Connect(_) | EgressError::ConnectTimeout => HttpError::Connect,
         EgressError::Tls(_) | EgressError::Certificate(_) => HttpError::Tls,
-        EgressError::FirstByteTimeout | EgressError::BetweenBytesTimeout | EgressError::Timeout => HttpError::Timeout,
+        EgressError::FirstByteTimeout
+        | EgressError::BetweenBytesTimeout
+        | EgressError::Timeout
+        | EgressError::UploadCut(_) => HttpError::Timeout,
         EgressError::DownloadSpent | EgressError::UploadSpent => HttpError::TooLarge,
         EgressError::BodyLength | EgressError::Malformed(_) | EgressError::Protocol(_) => {
             HttpError::Protocol(error.to_string())

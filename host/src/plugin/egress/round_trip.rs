@@ -1,0 +1,131 @@
+//! One admitted request on the network: from choosing a connection to the head of the response.
+
+use std::pin::pin;
+
+use http::{Request, Response};
+use http_body_util::BodyExt;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::body::{AnswerBody, RequestBody, empty};
+use super::call::CallEgress;
+use super::connection::{Connection, to_origin_form};
+use super::destination::Destination;
+use super::error::EgressError;
+use super::gateway::Transport;
+use super::receipt::{is_receipt, mark_cut};
+use super::sigv4::AwsSigner;
+use super::waits::Waits;
+use super::{aws, early};
+
+/// The result of sending a request on one connection.
+enum Sent {
+    Response(Response<AnswerBody>),
+    /// The head is invalid or incomplete, but its status is a receipt.
+    StatusOnly(Response<AnswerBody>, EgressError),
+    /// None of the request was written.
+    Unwritten(Request<RequestBody>, EgressError),
+    Failed(EgressError),
+}
+
+impl CallEgress {
+    pub(super) async fn round_trip(
+        &self,
+        destination: &Destination,
+        mut request: Request<RequestBody>,
+        waits: Waits,
+    ) -> Result<Response<AnswerBody>, EgressError> {
+        let pool = match &self.gateway.transport {
+            Transport::Network(pool) => pool,
+            Transport::Script(script) => return Box::pin(script.answer(request)).await,
+        };
+        if let Some(signer) = request.extensions_mut().remove::<AwsSigner>() {
+            request = Box::pin(aws::signed(request, &signer)).await?;
+        }
+        to_origin_form(&mut request, destination);
+        loop {
+            let kept = pool.take(destination);
+            let was_kept = kept.is_some();
+            let mut connection = match kept {
+                Some(connection) => connection,
+                // The rare ways are boxed: each request would otherwise copy their state along with its own.
+                None => Box::pin(timeout(waits.connect, self.gateway.connector.connect(destination)))
+                    .await
+                    .map_err(|_| EgressError::ConnectTimeout)??,
+            };
+            let (mut response, is_reusable) = match send_on(&mut connection, request, waits).await {
+                Sent::Response(response) => (response, true),
+                Sent::StatusOnly(response, error) => {
+                    self.remember(&error);
+                    (response, false)
+                }
+                // The target had closed the idle connection. Only a request that was never written is sent again.
+                Sent::Unwritten(unwritten, _) if was_kept => {
+                    request = unwritten;
+                    continue;
+                }
+                Sent::Unwritten(_, error) | Sent::Failed(error) => return Err(error),
+            };
+            if connection.is_uploading() {
+                let download_left = self.download_left.clone();
+                response = Box::pin(early::finish_upload(&mut connection, response, download_left, waits)).await?;
+            }
+            if is_reusable && !connection.is_uploading() {
+                pool.put_back(destination.clone(), connection, self.ends);
+            }
+            return Ok(response);
+        }
+    }
+}
+
+async fn send_on(connection: &mut Connection, request: Request<RequestBody>, waits: Waits) -> Sent {
+    let method = request.method().clone();
+    let progress = connection.progress();
+    let receipt = || progress.status().filter(|status| is_receipt(&method, *status));
+    let until = waits.head_until(Instant::now());
+    let mut head = pin!(connection.send(request));
+    let head = match timeout_at(until.min(waits.receipt_until), &mut head).await {
+        Err(_) if receipt().is_none() && waits.receipt_until < until => timeout_at(until, head).await,
+        head => head,
+    };
+    let error = match head {
+        // The host asks for no upgrade, and a handler that checks `status < 300` would take 101 for a success.
+        Ok(Ok(response)) if response.status().is_informational() => {
+            return Sent::Failed(EgressError::Protocol("the target switched protocols (status 101)".into()));
+        }
+        Ok(Ok(response)) => {
+            let broken = |error: hyper::Error| EgressError::Protocol(format!("the answer broke off: {error}"));
+            return Sent::Response(response.map(|body| body.map_err(broken).boxed_unsync()));
+        }
+        Ok(Err(mut error)) => match error.take_message() {
+            Some(request) => return Sent::Unwritten(request.map(|body| body.into_inner()), cause(error.error())),
+            None => cause(error.error()),
+        },
+        Err(_) => EgressError::FirstByteTimeout,
+    };
+    match receipt().filter(|_| matches!(error, EgressError::Protocol(_) | EgressError::FirstByteTimeout)) {
+        Some(status) => {
+            let mut response = Response::new(empty());
+            *response.status_mut() = status;
+            mark_cut(response.headers_mut(), &error);
+            Sent::StatusOnly(response, error)
+        }
+        None => Sent::Failed(error),
+    }
+}
+
+/// Finds our own error inside the client's.
+fn cause(error: &(dyn std::error::Error + 'static)) -> EgressError {
+    let mut next = Some(error);
+    let mut last = error.to_string();
+    while let Some(error) = next {
+        if let Some(ours) = error.downcast_ref::<EgressError>() {
+            return ours.clone();
+        }
+        if error.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_parse_too_large) {
+            return EgressError::Protocol("the head of the answer is too large".into());
+        }
+        last = error.to_string();
+        next = error.source();
+    }
+    EgressError::Protocol(last)
+}

@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use outboxd_core::{Outcome, Target};
 
+use crate::guest::sends;
 use crate::harness::{call, error, load, word};
 use crate::server::{Server, answer};
 
@@ -274,4 +275,24 @@ async fn a_body_whose_call_ends_amid_it_is_broken_off_and_never_looks_complete()
     let requests = server.requests();
     assert!(requests.iter().any(|request| request.ends_with("bbb\r\n")), "no body had begun");
     assert_eq!(requests.iter().filter(|request| request.ends_with("\r\n0\r\n\r\n")).count(), 0);
+}
+
+#[tokio::test]
+async fn a_post_without_a_body_has_a_length_of_zero_and_a_get_has_none() {
+    let server = Server::start(|stream, _| answer(stream, "200 OK", ""));
+    let get = gets(&server.address, Duration::from_secs(10));
+    let set_method = r#"(import "wasi:http/types@0.2.12" "[method]outgoing-request.set-method" (func $method (param i32 i32 i32 i32) (result i32)))"#;
+    let post = format!("{set_method}{get}").replace(
+        "  (local.set $o",
+        "  (drop (call $method (local.get $r) (i32.const 2) (i32.const 0) (i32.const 0)))\n  (local.set $o",
+    );
+    let simple = |method| sends(method, &server.url(), "(call $ok)");
+
+    for (guest, has_length) in [(simple("POST"), true), (simple("GET"), false), (post, true), (get, false)] {
+        call(&load(&guest, &grant(&server)).await.unwrap(), "{}").await;
+
+        let request = server.requests().pop().unwrap();
+        assert_eq!(request.contains("content-length: 0\r\n"), has_length, "{request}");
+        assert!(!request.contains("transfer-encoding"), "{request}");
+    }
 }

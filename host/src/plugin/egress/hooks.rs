@@ -3,12 +3,14 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use http::header;
+use http_body::Body;
 use http_body_util::{BodyExt, BodyStream, StreamBody};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use wasmtime_wasi_http::{Error, ForbiddenHeaderFilter, RequestOptions, WasiBody, WasiHttpHooks};
 
+use super::body::empty;
 use super::call::CallEgress;
 use super::error::EgressError;
 use super::policy;
@@ -66,6 +68,7 @@ impl WasiHttpHooks for EgressHooks {
     ) -> SendFuture {
         let (head, body) = request.into_parts();
         let length = content_length(&head.headers);
+        let has_body = !body.is_end_stream();
         let (onward, pieces) = mpsc::channel(1);
         // Ended tasks are reaped here, else a call with many requests would collect them.
         while self.pumps.try_join_next().is_some() {}
@@ -86,7 +89,7 @@ impl WasiHttpHooks for EgressHooks {
         };
         let waits = Waits::new(timeouts, call.deadline, call.ends);
         Box::new(async move {
-            let body = UploadBody::new(pieces, length).boxed_unsync();
+            let body = if has_body { UploadBody::new(pieces, length).boxed_unsync() } else { empty() };
             let response = call.send(ticket, body, waits).await.map_err(|error| error.to_wasi())?;
             let may_be_cut = is_receipt(&method, response.status());
             // An error amid the body is noted too, though its head came long ago.

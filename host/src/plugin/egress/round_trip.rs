@@ -2,7 +2,9 @@
 
 use std::pin::pin;
 
-use http::{Request, Response};
+use http::header::{CONTENT_LENGTH, HeaderValue};
+use http::{Method, Request, Response};
+use http_body::Body;
 use http_body_util::BodyExt;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -42,6 +44,7 @@ impl CallEgress {
             request = Box::pin(aws::signed(request, &signer)).await?;
         }
         to_origin_form(&mut request, destination);
+        announce_empty_body(&mut request);
         loop {
             let kept = pool.take(destination);
             let was_kept = kept.is_some();
@@ -74,6 +77,13 @@ impl CallEgress {
             }
             return Ok(response);
         }
+    }
+}
+
+/// hyper sends no length for an empty body, and some servers respond 411 to such a POST (RFC 9110, 8.6).
+fn announce_empty_body(request: &mut Request<RequestBody>) {
+    if request.body().is_end_stream() && !request.method().is_safe() && request.method() != Method::DELETE {
+        request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
     }
 }
 

@@ -236,3 +236,15 @@ async fn a_secret_that_is_cut_off_at_the_end_of_an_excerpt_is_struck_out_too() {
 
     assert!(excerpt.starts_with("xxx") && !excerpt.contains(&SECRET[..7]), "{excerpt}");
 }
+
+#[tokio::test]
+async fn a_secret_is_filled_in_beside_text_that_is_not_ascii() {
+    let server = Server::start(|stream, _| answer(stream, "200 OK", ""));
+    let url = server.url();
+    let guest = sends_with("GET", &url, &[("authorization", "user=käufer, key={{secret:API_KEY}}")], "", "(call $ok)");
+    let manifest = format!("[grants]\nhosts = [\"{url}\"]\n[grants.secrets]\nAPI_KEY = [\"{url}\"]");
+
+    call(&load(&guest, &manifest).await.unwrap(), "{}").await;
+
+    assert!(server.requests()[0].contains(&format!("user=käufer, key={SECRET}\r\n")));
+}

@@ -103,7 +103,11 @@ impl CallEgress {
 
     /// The value with its secrets filled in. None if it has no placeholder.
     fn fill_in(&self, value: &HeaderValue, destination: &Destination) -> Result<Option<HeaderValue>, EgressError> {
-        let Some(pieces) = value.to_str().ok().and_then(policy::placeholders) else { return Ok(None) };
+        let written = String::from_utf8_lossy(value.as_bytes());
+        let Some(pieces) = policy::placeholders(&written) else { return Ok(None) };
+        if written.as_bytes() != value.as_bytes() {
+            return Err(EgressError::Denied("a header with a secret's placeholder must be valid UTF-8".into()));
+        }
         let mut filled = String::new();
         for piece in pieces {
             match piece {
@@ -119,7 +123,7 @@ impl CallEgress {
                 }
             }
         }
-        let mut filled = HeaderValue::from_str(&filled).map_err(|_| {
+        let mut filled = HeaderValue::from_bytes(filled.as_bytes()).map_err(|_| {
             EgressError::Denied("a secret with line breaks or control characters fits in no header".into())
         })?;
         filled.set_sensitive(true);

@@ -1,6 +1,7 @@
 use std::io::{Read, Write};
 use std::net::Shutdown;
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Barrier, mpsc};
 use std::time::Duration;
 
 use outboxd::plugin::OnePlugin;
@@ -92,4 +93,40 @@ async fn a_target_that_keeps_the_host_busy_spends_nothing_of_the_plugins_cpu() {
     let outcome = call(&plugin, &server.url()).await.outcome;
 
     assert!(word(&outcome) == "deadline" || error(&outcome).starts_with('4'), "{outcome:?}");
+}
+
+#[tokio::test]
+async fn one_dead_connection_closes_the_other_idle_ones() {
+    let together = Barrier::new(3);
+    let is_replaced = Arc::new(AtomicBool::new(false));
+    let replaced = is_replaced.clone();
+    let server = Server::silent(move |stream, _| {
+        let is_old = !replaced.load(Ordering::SeqCst);
+        read_request(stream).unwrap();
+        if is_old {
+            together.wait();
+        }
+        stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").unwrap();
+        // The connection looks open until it is used again.
+        read_request(stream);
+    });
+    let (plugin, url) = (granted(&server, "").await, server.url());
+    tokio::join!(call(&plugin, &url), call(&plugin, &url), call(&plugin, &url));
+    is_replaced.store(true, Ordering::SeqCst);
+
+    let (first, second) = (call(&plugin, &url).await, call(&plugin, &url).await);
+
+    assert_eq!((first.http_status, second.http_status), (None, Some(200)));
+}
+
+#[tokio::test]
+async fn a_connection_is_not_used_when_the_idle_time_that_its_target_announced_is_nearly_over() {
+    let server = Server::start(|stream, _| answer(stream, "200 OK\r\nkeep-alive: timeout=1", "ok"));
+    let plugin = granted(&server, "").await;
+    assert_is_answered(&plugin, &server).await;
+
+    tokio::time::sleep(Duration::from_millis(900)).await;
+    assert_is_answered(&plugin, &server).await;
+
+    assert_eq!(server.connections(), 2);
 }

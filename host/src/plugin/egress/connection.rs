@@ -1,16 +1,19 @@
 //! A connection of HTTP/1.1 that has no task of its own: the task that sends a request also reads its answer.
 
 use std::future::poll_fn;
+use std::ops::Range;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
-use http::header::{HOST, HeaderValue};
+use http::header::{HOST, HeaderMap, HeaderName, HeaderValue};
 use http::{Request, Response, Uri};
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1};
 use hyper::rt::Write as _;
 use hyper_util::rt::TokioIo;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 
 use super::body::RequestBody;
 use super::destination::Destination;
@@ -20,6 +23,10 @@ use super::stream::Stream;
 
 const RESPONSE_HEADERS_MAX: usize = 128;
 const RESPONSE_HEAD_BYTES_MAX: usize = 64 << 10;
+/// A connection gets no new request after an age in this range, so a changed address is noticed within 30 seconds. The
+/// age is random, or connections that opened together would also close together. Milliseconds.
+const AGE_MS_MAX: Range<u64> = 20_000..25_000;
+const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 
 pub(super) struct Connection {
     sender: http1::SendRequest<TrackedBody>,
@@ -28,6 +35,10 @@ pub(super) struct Connection {
     progress: Progress,
     /// A connection without a permit is closed after its first request.
     permit: Option<OwnedSemaphorePermit>,
+    /// No request begins after this time.
+    retires: Instant,
+    /// The idle time that the target's last response allows.
+    idle_max: Option<Duration>,
 }
 
 impl Connection {
@@ -42,7 +53,8 @@ impl Connection {
             .ignore_invalid_headers_in_responses(true)
             .handshake(TokioIo::new(stream));
         let (sender, io) = handshake.await.map_err(|error| EgressError::Protocol(error.to_string()))?;
-        Ok(Connection { sender, io: Some(Box::new(io)), progress, permit })
+        let retires = Instant::now() + Duration::from_millis(fastrand::u64(AGE_MS_MAX));
+        Ok(Connection { sender, io: Some(Box::new(io)), progress, permit, retires, idle_max: None })
     }
 
     /// Sends a request and waits for the head of its answer. The error gives a request back if none of it was written.
@@ -51,11 +63,13 @@ impl Connection {
         request: Request<RequestBody>,
     ) -> Result<Response<Incoming>, TrySendError<Request<TrackedBody>>> {
         let mut answer = pin!(self.sender.try_send_request(self.progress.track(request)));
-        poll_fn(|cx| {
+        let response = poll_fn(|cx| {
             self.drive(cx);
             answer.as_mut().poll(cx)
         })
-        .await
+        .await?;
+        self.idle_max = idle_max(response.headers());
+        Ok(response)
     }
 
     /// Reads the rest of a response, until it is complete or the connection closes.
@@ -79,6 +93,11 @@ impl Connection {
 
     pub(super) fn may_be_kept(&self) -> bool {
         self.permit.is_some()
+    }
+
+    /// The time from which the connection must not be used, if it is idle from `now` on.
+    pub(super) fn expires(&self, now: Instant) -> Instant {
+        self.idle_max.map_or(self.retires, |idle_max| self.retires.min(now + idle_max))
     }
 
     pub(super) fn progress(&self) -> Progress {
@@ -105,6 +124,14 @@ impl Drop for Connection {
     }
 }
 
+/// Reads `Keep-Alive: timeout=N`, less a margin: a request must not cross the target's close on the way.
+fn idle_max(headers: &HeaderMap) -> Option<Duration> {
+    let parameters = headers.get(KEEP_ALIVE)?.to_str().ok()?.split(',').filter_map(|pair| pair.split_once('='));
+    let mut timeouts = parameters.filter(|(name, _)| name.trim().eq_ignore_ascii_case("timeout"));
+    let timeout = Duration::from_secs(timeouts.next()?.1.trim().parse::<u32>().ok()?.into());
+    Some(timeout - (timeout / 2).min(Duration::from_secs(1)))
+}
+
 /// Moves the authority of a request's URL into the header `host`. The request line keeps path and query.
 pub(super) fn to_origin_form<B>(request: &mut Request<B>, destination: &Destination) {
     let uri = std::mem::take(request.uri_mut());
@@ -121,6 +148,22 @@ pub(super) fn to_origin_form<B>(request: &mut Request<B>, destination: &Destinat
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_idle_time_ends_before_the_one_that_the_target_announces() {
+        for (announced, expected_ms) in [
+            ("timeout=5, max=100", Some(4000)),
+            ("max=100, Timeout = 1", Some(500)),
+            ("timeout=0", Some(0)),
+            ("timeout=99999999999999999999", None),
+            ("timeout=-1", None),
+            ("300", None),
+        ] {
+            let headers = HeaderMap::from_iter([(KEEP_ALIVE, HeaderValue::from_static(announced))]);
+
+            assert_eq!(idle_max(&headers), expected_ms.map(Duration::from_millis), "{announced}");
+        }
+    }
 
     #[test]
     fn the_request_line_has_path_and_query_and_the_header_has_the_host() {

@@ -10,8 +10,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::connection::Connection;
 use super::destination::Destination;
 
-/// A connection that was idle for longer is closed.
-const IDLE_MAX: Duration = Duration::from_secs(60);
 /// A plugin that runs more calls at once than this opens connections again and again.
 const IDLE_PER_HOST_MAX: usize = 128;
 /// Connections that are too old, or that their target has closed, give their files back this often.
@@ -22,15 +20,23 @@ pub(super) struct Pool(Mutex<Idle>);
 
 #[derive(Default)]
 struct Idle {
-    /// The last connection is the newest.
+    /// Each with the time at which it expires. The last connection is the newest.
     connections: HashMap<Destination, Vec<(Instant, Connection)>>,
     is_swept: bool,
 }
 
 impl Pool {
-    /// The connection that was used last. Its target may have closed it since.
+    /// The connection that was used last and has not expired. Its target may have closed it since.
     pub(super) fn take(&self, destination: &Destination) -> Option<Connection> {
-        self.0.lock().connections.get_mut(destination)?.pop().map(|(_, connection)| connection)
+        let (now, mut idle) = (Instant::now(), self.0.lock());
+        let connections = idle.connections.get_mut(destination)?;
+        std::iter::from_fn(|| connections.pop()).find(|(expires, _)| now < *expires).map(|(_, connection)| connection)
+    }
+
+    /// Closes the idle connections to a destination after one of them was found dead. A failover or a gateway that lost
+    /// its state kills all of them, and each would cost an attempt.
+    pub(super) fn clear(&self, destination: &Destination) {
+        self.0.lock().connections.remove(destination);
     }
 
     /// Takes a connection back after its upload and the head of the response. Most bodies come with their head; a task carries the
@@ -52,7 +58,7 @@ impl Pool {
         let mut idle = self.0.lock();
         let others = idle.connections.entry(destination).or_default();
         if connection.may_be_kept() && others.len() < IDLE_PER_HOST_MAX {
-            others.push((Instant::now(), connection));
+            others.push((connection.expires(Instant::now()), connection));
         }
         if !std::mem::replace(&mut idle.is_swept, true) {
             tokio::spawn(sweep_until_empty(Arc::downgrade(self)));
@@ -63,7 +69,7 @@ impl Pool {
     fn sweep(&self) -> bool {
         let mut idle = self.0.lock();
         idle.connections.retain(|_, connections| {
-            connections.retain_mut(|(since, connection)| since.elapsed() < IDLE_MAX && connection.is_idle());
+            connections.retain_mut(|(expires, connection)| Instant::now() < *expires && connection.is_idle());
             !connections.is_empty()
         });
         idle.is_swept = !idle.connections.is_empty();
@@ -77,5 +83,35 @@ async fn sweep_until_empty(pool: Weak<Pool>) {
         if !pool.upgrade().is_some_and(|pool| pool.sweep()) {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::{TcpListener, TcpStream};
+    use tokio::sync::Semaphore;
+
+    use super::super::stream::{Carrier, Stream};
+    use super::*;
+
+    #[tokio::test]
+    async fn a_busy_connection_is_replaced_within_30_seconds() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let tcp = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        tokio::time::pause();
+        let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().ok();
+        let mut connection = Some(Connection::over(Stream::new(Carrier::Plain(tcp)), permit).await.unwrap());
+        let (pool, destination) =
+            (Arc::<Pool>::default(), Destination::of(&"http://a.example".parse().unwrap()).unwrap());
+        let mut seconds = 0;
+
+        while let Some(used) = connection.filter(|_| seconds < 60) {
+            pool.put_back(destination.clone(), used, Instant::now());
+            tokio::time::advance(Duration::from_secs(1)).await;
+            seconds += 1;
+            connection = pool.take(&destination);
+        }
+
+        assert!((20..30).contains(&seconds), "{seconds}");
     }
 }

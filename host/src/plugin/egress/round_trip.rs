@@ -16,6 +16,7 @@ use super::error::EgressError;
 use super::gateway::Transport;
 use super::receipt::{is_receipt, mark_cut};
 use super::sigv4::AwsSigner;
+use super::target::is_to_blame;
 use super::waits::Waits;
 use super::{aws, early};
 
@@ -66,7 +67,12 @@ impl CallEgress {
                     request = unwritten;
                     continue;
                 }
-                Sent::Unwritten(_, error) | Sent::Failed(error) => return Err(error),
+                Sent::Unwritten(_, error) | Sent::Failed(error) => {
+                    if was_kept && is_to_blame(&error) {
+                        pool.clear(destination);
+                    }
+                    return Err(error);
+                }
             };
             if connection.is_uploading() {
                 let download_left = self.download_left.clone();

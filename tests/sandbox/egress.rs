@@ -305,8 +305,19 @@ async fn only_a_certificate_of_a_trusted_authority_for_this_name_and_this_day_is
         std::thread::sleep(Duration::from_secs(1));
     });
     meets_tls("TLS 1.0", old, "retry 3").await;
-    let silent = Server::silent(|_, _| std::thread::sleep(Duration::from_secs(12)));
-    meets_tls("a handshake without end", silent, "retry 3 [TLS failed: no handshake").await;
+}
+
+#[tokio::test]
+async fn a_handshake_without_end_fails_at_the_plugins_timeout() {
+    let server = Server::silent(|stream, _| drop(std::io::copy(stream, &mut std::io::sink())));
+    let url = format!("https://{}", server.address);
+    let with_timeout = sends_with("GET", &url, &[], "", crate::guest::TELL)
+        .replace("(i32.const 0) (i64.const 0) (i32.const 128)", "(i32.const 1) (i64.const 2000) (i32.const 128)");
+    let plugin = load(&with_timeout, &format!("[grants]\nhosts = [\"{url}\"]")).await.unwrap();
+
+    let handled = call(&plugin, "{}").await;
+
+    assert!(error(&handled.outcome).starts_with("3 [TLS failed: no handshake"), "{handled:?}");
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use outboxd_core::planted;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -23,8 +23,6 @@ use super::error::EgressError;
 use super::stream::{Carrier, Stream};
 
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-const TLS_TIMEOUT: Duration = Duration::from_secs(5);
 /// A plugin looks up at most this many names at once: each look-up takes one of the threads that all plugins share.
 pub(crate) const LOOK_UPS_MAX: usize = 16;
 /// The relay keeps this many idle connections. Each is a file, and a process may have 1,024 files by default.
@@ -65,15 +63,18 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    pub(super) async fn connect(&self, destination: &Destination) -> Result<Connection, EgressError> {
-        let addresses = self.addresses(destination).await?;
+    /// The look-up, the connection and the TLS handshake share the time `limit`.
+    pub(super) async fn connect(&self, destination: &Destination, limit: Duration) -> Result<Connection, EgressError> {
+        let until = Instant::now() + limit;
+        let addresses =
+            timeout_at(until, self.addresses(destination)).await.map_err(|_| EgressError::ConnectTimeout)??;
         planted!(32, drop(self.addresses(destination).await));
-        let tcp = connect_first(&addresses).await?;
+        let tcp = timeout_at(until, connect_first(&addresses)).await.map_err(|_| EgressError::ConnectTimeout)??;
         // A failure costs latency, nothing else.
         tcp.set_nodelay(true).ok();
         let carrier = match destination.scheme {
             Scheme::Http => Carrier::Plain(tcp),
-            Scheme::Https => Carrier::Tls(Box::new(self.handshake(&destination.host, tcp).await?)),
+            Scheme::Https => Carrier::Tls(Box::new(self.handshake(&destination.host, tcp, until).await?)),
         };
         Connection::over(Stream::new(carrier), self.idle_connections.clone().try_acquire_owned().ok()).await
     }
@@ -121,15 +122,20 @@ impl Connector {
         }
     }
 
-    async fn handshake(&self, host: &Host, tcp: TcpStream) -> Result<TlsStream<TcpStream>, EgressError> {
+    async fn handshake(
+        &self,
+        host: &Host,
+        tcp: TcpStream,
+        until: Instant,
+    ) -> Result<TlsStream<TcpStream>, EgressError> {
         let name = match host {
             Host::Name(name) => ServerName::try_from(name.clone())
                 .map_err(|_| EgressError::Tls(format!("{name:?} is no name for a certificate")))?,
             Host::Ip(ip) => ServerName::from(*ip),
         };
         let handshake = TlsConnector::from(self.tls.clone()).connect(name, tcp);
-        match timeout(TLS_TIMEOUT, handshake).await {
-            Err(_) => Err(EgressError::Tls(format!("no handshake in {} s", TLS_TIMEOUT.as_secs()))),
+        match timeout_at(until, handshake).await {
+            Err(_) => Err(EgressError::Tls("no handshake in time".into())),
             Ok(Ok(stream)) => Ok(stream),
             Ok(Err(error)) => Err(match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
                 Some(rustls::Error::InvalidCertificate(why)) => EgressError::Certificate(format!("{host}: {why}")),
@@ -173,11 +179,7 @@ async fn connect_first(addresses: &[SocketAddr]) -> Result<TcpStream, EgressErro
 }
 
 async fn connect(address: SocketAddr) -> Result<TcpStream, EgressError> {
-    match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
-        Ok(Ok(stream)) => Ok(stream),
-        Ok(Err(error)) => Err(EgressError::Connect(format!("{address}: {error}"))),
-        Err(_) => Err(EgressError::ConnectTimeout),
-    }
+    TcpStream::connect(address).await.map_err(|error| EgressError::Connect(format!("{address}: {error}")))
 }
 
 #[cfg(test)]

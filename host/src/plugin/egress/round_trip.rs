@@ -6,7 +6,7 @@ use http::header::{CONTENT_LENGTH, HeaderValue};
 use http::{Method, Request, Response};
 use http_body::Body;
 use http_body_util::BodyExt;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::body::{AnswerBody, RequestBody, empty};
 use super::call::CallEgress;
@@ -52,9 +52,7 @@ impl CallEgress {
             let mut connection = match kept {
                 Some(connection) => connection,
                 // The rare ways are boxed: each request would otherwise copy their state along with its own.
-                None => Box::pin(timeout(waits.connect, self.gateway.connector.connect(destination)))
-                    .await
-                    .map_err(|_| EgressError::ConnectTimeout)??,
+                None => Box::pin(self.gateway.connector.connect(destination, waits.connect)).await?,
             };
             let (mut response, is_reusable) = match send_on(&mut connection, request, waits).await {
                 Sent::Response(response) => (response, true),

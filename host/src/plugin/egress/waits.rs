@@ -6,7 +6,6 @@ use tokio::time::Instant;
 
 use super::body::BodyWaits;
 
-const CONNECT_MAX: Duration = Duration::from_secs(10);
 const WAIT_MIN: Duration = Duration::from_millis(1);
 
 /// The timeouts that a guest has set.
@@ -40,7 +39,8 @@ impl Waits {
         let Timeouts { connect, first_byte, between_bytes, total } = timeouts;
         let part = |wish: Option<Duration>| wish.or(total).unwrap_or(deadline * 2 / 3).min(deadline).max(WAIT_MIN);
         Waits {
-            connect: connect.or(total).unwrap_or(CONNECT_MAX).clamp(WAIT_MIN, CONNECT_MAX),
+            // A target that cannot be reached is reported as such, and not as a plugin that missed its deadline.
+            connect: part(connect).min(deadline * 5 / 6),
             first_byte: part(first_byte),
             between_bytes: part(between_bytes),
             until: total.map(|_| Instant::now() + part(None)),
@@ -94,6 +94,14 @@ mod tests {
         assert_eq!(first_byte(60, Some(55)), seconds(55));
         assert_eq!(first_byte(60, Some(70)), seconds(60));
         assert_eq!(first_byte(60, Some(0)), WAIT_MIN);
+    }
+
+    #[test]
+    fn a_slow_handshake_has_as_long_as_the_plugin_allows() {
+        let seconds = Duration::from_secs;
+        let connect = |total| waits(60, Timeouts { total, ..Timeouts::default() }).connect;
+
+        assert_eq!([None, Some(seconds(30)), Some(seconds(90))].map(connect), [40, 30, 50].map(seconds));
     }
 
     #[tokio::test(start_paused = true)]

@@ -137,13 +137,13 @@ async fn a_target_may_echo_the_body_while_it_reads_it_even_beyond_the_download_l
         let mut upload = Upload::new(interface, "download = \"1000B\"").await;
         let echoes = |mut stream: TcpStream| {
             write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {BYTES}\r\n\r\n").unwrap();
-            // The last part fits into the buffers. The host may close the connection instead of reading its echo.
-            std::io::copy(&mut (&stream).take(BYTES), &mut &stream).ok();
+            std::io::copy(&mut (&stream).take(BYTES), &mut &stream).unwrap()
         };
 
-        let (handled, ()) = upload.to(echoes).await;
+        let (handled, bytes) = upload.to(echoes).await;
 
         assert_got(200, &handled);
+        assert_eq!(bytes, BYTES, "{interface:?}");
     }
 }
 

@@ -14,7 +14,7 @@ use futures::{StreamExt, stream};
 use http::Response;
 use http_body::{Body, Frame};
 use http_body_util::{BodyExt, BodyStream, StreamBody};
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 use super::body::{AnswerBody, empty, take};
 use super::connection::Connection;
@@ -29,22 +29,20 @@ pub(super) async fn finish_upload(
     waits: Waits,
 ) -> Result<Response<AnswerBody>, EgressError> {
     let (head, body) = response.into_parts();
-    let is_accepted = head.status.is_success();
     let mut ahead = ReadAhead { rest: Some(body), bytes: BytesMut::new(), error: None, download_left };
-    let progress = connection.progress();
-    let upload = poll_fn(|cx| {
-        connection.drive(cx);
-        ahead.read(cx);
-        let is_wanted = is_accepted || !ahead.has_ended();
-        if is_wanted && progress.is_uploading() && !connection.is_closed() { Poll::Pending } else { Poll::Ready(()) }
-    });
-    let until = if is_accepted { waits.upload_until() } else { waits.rejection_until() };
-    let timed_out = timeout_at(until, upload).await.is_err();
-    if is_accepted && progress.is_uploading() {
-        return Err(progress.body_error().unwrap_or(EgressError::UploadCut(head.status.as_u16())));
-    }
-    if timed_out && !ahead.has_ended() {
-        ahead.error = Some(EgressError::BetweenBytesTimeout);
+    if head.status.is_success() {
+        ahead.drive(connection, waits.upload_until(), |_, connection| connection.is_uploading()).await;
+        if connection.is_uploading() {
+            return Err(connection.progress().body_error().unwrap_or(EgressError::UploadCut(head.status.as_u16())));
+        }
+        // Closing a socket that still receives resets it, and the kernel would drop the end of the upload.
+        ahead.drive(connection, waits.read_ahead_until(), |ahead, _| ahead.rest.is_some()).await;
+    } else {
+        let is_wanted = |ahead: &ReadAhead, connection: &Connection| connection.is_uploading() && !ahead.has_ended();
+        ahead.drive(connection, waits.read_ahead_until(), is_wanted).await;
+        if is_wanted(&ahead, connection) {
+            ahead.error = Some(EgressError::BetweenBytesTimeout);
+        }
     }
     Ok(Response::from_parts(head, ahead.into_body()))
 }
@@ -62,6 +60,21 @@ struct ReadAhead {
 }
 
 impl ReadAhead {
+    /// Writes and reads while `continues` holds, the connection is open and there is time.
+    async fn drive(
+        &mut self,
+        connection: &mut Connection,
+        until: Instant,
+        continues: impl Fn(&Self, &Connection) -> bool,
+    ) {
+        let driven = poll_fn(|cx| {
+            connection.drive(cx);
+            self.read(cx);
+            if continues(self, connection) && !connection.is_closed() { Poll::Pending } else { Poll::Ready(()) }
+        });
+        timeout_at(until, driven).await.ok();
+    }
+
     fn read(&mut self, cx: &mut Context<'_>) {
         while let Some(rest) = &mut self.rest {
             match Pin::new(rest).poll_frame(cx) {

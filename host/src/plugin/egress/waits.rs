@@ -59,8 +59,8 @@ impl Waits {
         self.capped(self.upload_until)
     }
 
-    /// The end of the wait for the body of an early rejection.
-    pub(super) fn rejection_until(&self) -> Instant {
+    /// The end of the wait for the body of an early response.
+    pub(super) fn read_ahead_until(&self) -> Instant {
         self.capped(self.receipt_until.min(Instant::now() + self.between_bytes))
     }
 

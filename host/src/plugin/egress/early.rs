@@ -1,4 +1,4 @@
-//! Responses that arrive before their request has been written.
+//! Responses that may arrive before the target has the whole request.
 //!
 //! The guest sees an early success only after the upload has ended. A stop, a crash or the deadline therefore cannot
 //! leave a message delivered with half a body. Any other early status ends the upload (RFC 9112, 9.5).

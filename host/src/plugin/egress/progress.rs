@@ -14,6 +14,9 @@ use super::body::RequestBody;
 use super::error::EgressError;
 use super::receipt::RawStatus;
 
+/// A request of more bytes may wait in socket buffers long after it was written.
+const SMALL_BYTES_MAX: usize = 64 << 10;
+
 /// Shared by a connection, its stream and the body of its request.
 #[derive(Clone, Default)]
 pub(super) struct Progress(Arc<Mutex<Current>>);
@@ -21,6 +24,7 @@ pub(super) struct Progress(Arc<Mutex<Current>>);
 #[derive(Default)]
 struct Current {
     upload: Upload,
+    written_bytes: usize,
     /// None until the first byte of the request is written: earlier bytes are no response to it.
     response: Option<RawStatus>,
     is_reset: bool,
@@ -49,12 +53,15 @@ impl Progress {
         };
         let mut current = self.0.lock();
         current.upload = if sends_no_body { Upload::Buffered } else { Upload::Open };
+        current.written_bytes = 0;
         current.response = None;
         request.map(|body| TrackedBody { body, progress: self.clone() })
     }
 
-    pub(super) fn note_write(&self) {
-        self.0.lock().response.get_or_insert_default();
+    pub(super) fn note_write(&self, bytes: usize) {
+        let mut current = self.0.lock();
+        current.written_bytes = current.written_bytes.saturating_add(bytes);
+        current.response.get_or_insert_default();
     }
 
     /// All buffers above the socket are empty.
@@ -84,6 +91,11 @@ impl Progress {
     pub(super) fn is_uploading(&self) -> bool {
         let current = self.0.lock();
         !matches!(current.upload, Upload::Written) && !current.is_reset
+    }
+
+    /// The response may have overtaken the request, even if the operating system has all of it.
+    pub(super) fn may_be_early(&self) -> bool {
+        self.is_uploading() || self.0.lock().written_bytes > SMALL_BYTES_MAX
     }
 
     /// The error of the guest's body, if it had one.

@@ -72,7 +72,7 @@ impl CallEgress {
                     return Err(error);
                 }
             };
-            if connection.is_uploading() {
+            if connection.progress().may_be_early() {
                 let download_left = self.download_left.clone();
                 response = Box::pin(early::finish_upload(&mut connection, response, download_left, waits)).await?;
             }

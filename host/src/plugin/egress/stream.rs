@@ -78,12 +78,13 @@ impl AsyncRead for Stream {
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        this.progress.note_write();
         let written = ready!(match &mut this.carrier {
             Carrier::Plain(tcp) => Pin::new(tcp).poll_write(cx, bytes),
             Carrier::Tls(tls) => Pin::new(tls).poll_write(cx, bytes),
         });
-        Poll::Ready(this.ignore_reset(written, bytes.len()))
+        let written = this.ignore_reset(written, bytes.len())?;
+        this.progress.note_write(written);
+        Poll::Ready(Ok(written))
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

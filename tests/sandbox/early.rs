@@ -20,6 +20,8 @@ use crate::streams::posts;
 
 /// A body that is larger than the buffers of the sockets.
 const BYTES: u64 = 8 << 20;
+/// On a busy machine a guest gets a tenth of a core, and takes many seconds to write such a body.
+const PATIENT: &str = "deadline = \"60s\"";
 const ACCEPTED: &str = "HTTP/1.1 202 Accepted\r\ncontent-length: 0\r\n\r\n";
 
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +60,7 @@ impl Upload {
                   {TELL})"#
             ),
         };
-        let manifest = format!("[limits]\ncpu = \"3s\"\n{limits}\n[grants]\nhosts = [\"{url}\"]");
+        let manifest = format!("[limits]\ncpu = \"10s\"\n{limits}\n[grants]\nhosts = [\"{url}\"]");
         let options = SandboxOptions { payload_bytes_max: BYTES, ..options() };
         Upload { plugin: load_with(options, &guest, &manifest).await.unwrap(), connections }
     }
@@ -94,7 +96,7 @@ fn assert_got(status: u16, handled: &Handled) {
 #[tokio::test]
 async fn a_call_continues_until_the_upload_after_an_early_success_is_complete() {
     for interface in [Interface::Simple, Interface::Wasi] {
-        let Upload { plugin, mut connections } = Upload::new(interface, "").await;
+        let Upload { plugin, mut connections } = Upload::new(interface, PATIENT).await;
         for (response, closes_its_side) in [
             (ACCEPTED, false),
             (ACCEPTED, true),
@@ -122,7 +124,7 @@ async fn a_call_continues_until_the_upload_after_an_early_success_is_complete() 
 
 #[tokio::test]
 async fn an_early_success_with_an_odd_head_gets_the_whole_body() {
-    let mut upload = Upload::new(Interface::Simple, "").await;
+    let mut upload = Upload::new(Interface::Simple, PATIENT).await;
     let odd = responds("HTTP/1.1 200 OK\r\ncontent-length: none\r\n\r\n");
 
     let (handled, bytes) = upload.to(|stream| received(odd(stream))).await;
@@ -134,7 +136,7 @@ async fn an_early_success_with_an_odd_head_gets_the_whole_body() {
 #[tokio::test]
 async fn a_target_may_echo_the_body_while_it_reads_it_even_beyond_the_download_limit() {
     for interface in [Interface::Simple, Interface::Wasi] {
-        let mut upload = Upload::new(interface, "download = \"1000B\"").await;
+        let mut upload = Upload::new(interface, &format!("{PATIENT}\ndownload = \"1000B\"")).await;
         let echoes = |mut stream: TcpStream| {
             write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {BYTES}\r\n\r\n").unwrap();
             std::io::copy(&mut (&stream).take(BYTES), &mut &stream).unwrap()
@@ -175,7 +177,7 @@ async fn an_early_success_is_a_failure_if_the_plugins_body_fails() {
 #[tokio::test]
 async fn a_response_that_precedes_a_reset_reaches_the_plugin() {
     for interface in [Interface::Simple, Interface::Wasi] {
-        let mut upload = Upload::new(interface, "").await;
+        let mut upload = Upload::new(interface, PATIENT).await;
         for status in [200, 413, 200, 413] {
             // Closing a socket with unread bytes resets the connection.
             let resets = move |mut stream: TcpStream| {
@@ -194,7 +196,7 @@ async fn a_response_that_precedes_a_reset_reaches_the_plugin() {
 #[tokio::test]
 async fn an_early_rejection_ends_the_upload_and_frees_its_socket() {
     for interface in [Interface::Simple, Interface::Wasi] {
-        let mut upload = Upload::new(interface, "deadline = \"30s\"").await;
+        let mut upload = Upload::new(interface, PATIENT).await;
 
         let (handled, stream) = upload.to(responds("HTTP/1.1 413 Too Large\r\ncontent-length: 3\r\n\r\nwhy")).await;
 

@@ -7,6 +7,7 @@ const NO_ACTIVE_SQL_TRANSACTION = '25P01';
 /** `where` is the advice if no transaction is open. */
 export function runOnPostgres(plan: Plan, where: string, execute: Execute): Promise<Published[]> {
   return Promise.resolve(plan.run('postgresql', execute)).catch((error: unknown) => {
-    throw hasCode(error, NO_ACTIVE_SQL_TRANSACTION) ? noTransaction(where) : error;
+    if (!hasCode(error, NO_ACTIVE_SQL_TRANSACTION)) throw error;
+    throw noTransaction(`${where} (or, if you ran "set constraints all immediate", write a row before you publish)`);
   });
 }

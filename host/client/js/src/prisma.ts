@@ -17,6 +17,9 @@ import { runOnAsyncSqlite } from './sqlite.js';
 
 const WHERE = 'on the "tx" of prisma.$transaction(async (tx) => …), before the transaction ends';
 
+/** `rand()` keeps MySQL from evaluating it when the statement is prepared. Another statement may run between that and its execution. */
+const ROW_COUNT = 'row_count() + floor(rand())';
+
 interface Transaction extends PrismaTransaction {
   _activeProvider?: string;
   $transaction?(body: () => Promise<void>): Promise<void>;
@@ -24,6 +27,12 @@ interface Transaction extends PrismaTransaction {
 
 /** The last publish of each transaction on MySQL. They take turns, because Prisma rejects concurrent nested transactions. */
 const lastPublish = new WeakMap<object, Promise<unknown>>();
+
+/**
+ * Prisma batches the statements of one tick. If one fails, it skips the rest and reports them as successful, which would lose the caller's
+ * write or the message. A statement that starts in a task of its own is never batched. This is read once, before a test can fake timers.
+ */
+const inNextTask: (callback: (value?: unknown) => void) => unknown = Reflect.get(globalThis, 'setImmediate') ?? setTimeout;
 
 export function runOnPrisma(tx: Transaction, plan: Plan): Promise<Published[]> {
   if (typeof tx.$connect === 'function' || hasEnded(tx)) throw noTransaction(WHERE);
@@ -53,14 +62,14 @@ function hasEnded(tx: Transaction): boolean {
 
 /**
  * Prisma prepares every statement, which MySQL cannot do for `savepoint`, and lets those of other tasks come in between. An empty nested
- * transaction therefore serves as the probe, and the insert fails if the statement before it may have been a deadlock.
+ * transaction therefore serves as the probe, and the insert fails if the statement before it may have ended the transaction.
  */
 class PrismaSession implements MySqlSession {
   readonly query: Query;
   readonly #tx: Transaction;
 
   constructor(tx: Transaction, query: Query) {
-    this.query = query;
+    this.query = (sql, parameters) => new Promise((resolve) => inNextTask(resolve)).then(() => query(sql, parameters));
     this.#tx = tx;
   }
 
@@ -70,16 +79,23 @@ class PrismaSession implements MySqlSession {
   }
 
   async insert(table: string, messages: Values[]): Promise<void> {
-    await this.query('set @outboxd_last_insert_id = last_insert_id()', []);
     for (let isInserted = false; !isInserted; ) isInserted = await this.#tryInsert(table, messages);
     await this.query('do last_insert_id(@outboxd_last_insert_id)', []);
   }
 
-  /** `row_count()` is negative after an error, but also after another task's select, so only the next probe can tell which it was. */
+  /**
+   * `row_count()` is negative after an error and 0 after a rollback, such as that of Prisma's timeout. Another task's harmless statement
+   * can cause the same, so only the next probe can tell which it was.
+   */
   async #tryInsert(table: string, messages: Values[]): Promise<boolean> {
     const isProbed = await this.#probe();
+    const ifOnMySql = (condition: string) => (isProbed ? `(${condition} /*M! and false */)` : 'false');
+    await this.query(
+      `select last_insert_id() into @outboxd_last_insert_id from dual where not ${ifOnMySql(`${ROW_COUNT} < 0`)}`,
+      [],
+    );
     try {
-      await this.query(...guardedInsert(table, messages, isProbed ? 'row_count() < 0 /*M! and false */' : 'false'));
+      await this.query(...guardedInsert(table, messages, ifOnMySql(`${ROW_COUNT} < 1`)));
       return true;
     } catch (error) {
       if (!isStoppedByGuard(error)) throw error;

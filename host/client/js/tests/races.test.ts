@@ -2,8 +2,10 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { test } from 'node:test';
+import { PrismaMariaDb } from '@prisma/adapter-mariadb';
 import { Invalid, type NewMessage, publish, publishMany } from 'outboxd-client';
-import { administer, deadlock, insertOrders, messagesOf } from './databases.js';
+import { administer, deadlock, insertOrders, MYSQL_LOGIN, messagesOf } from './databases.js';
+import { PrismaClient } from './generated/mysql/index.js';
 import { DRIVERS, onEveryDriver, type Transaction } from './stages.js';
 
 const FAILURE = new Error('another task fails');
@@ -60,12 +62,29 @@ onEveryDriver(
       await Promise.all([0, 1, 2, 3, 4, 5].map(task));
     });
 
-    assert.deepEqual(await messagesOf(stage.database, topic), [0, 1, 2, 3, 4, 5]);
+    const orders = await administer(stage.database, `select n from conformance_orders where topic = '${topic}' order by n`);
+    assert.deepEqual(orders, [0, 1, 2, 3, 4, 5]);
+    assert.deepEqual(await messagesOf(stage.database, topic), orders);
   },
   ['concurrency'],
 );
 
 for (const [name, driver] of Object.entries(DRIVERS).filter(([, each]) => each.database === 'mysql')) {
+  test(`the failing statements of another task lose no message: ${name}`, async (context) => {
+    const stage = await driver.open();
+    context.after(() => stage.close());
+    const topic = `failing.${randomUUID()}`;
+
+    await stage.transaction(async (tx) => {
+      const fail = async () => {
+        for (let count = 0; count < 10; count++) await assert.rejects(async () => tx.sql(insertOrders(topic, 1, 1)));
+      };
+      await Promise.all([fail(), publish(tx.connection, topic, 1), publish(tx.connection, topic, 2, { dedupKey: 'k' })]);
+    });
+
+    assert.deepEqual(await messagesOf('mysql', topic), [1, 2]);
+  });
+
   test(`a deadlock of another task leaves no message, whenever it comes: ${name}`, async (context) => {
     const stage = await driver.open();
     context.after(() => stage.close());
@@ -117,4 +136,36 @@ test('a nested transaction of Prisma is refused after its end', async (context) 
 
     assert.throws(() => publish(ended.connection, 'ended', 1), Invalid);
   });
+});
+
+test('an insert that Prisma sends after its rollback leaves no message on MySQL', async (context) => {
+  const factory = new PrismaMariaDb({ ...MYSQL_LOGIN, connectionLimit: 1 });
+  const adapter = await factory.connect();
+  const transaction = await adapter.startTransaction();
+  context.mock.method(factory, 'connect', async () => adapter);
+  context.mock.method(adapter, 'startTransaction', async () => transaction);
+  const prisma = new PrismaClient({ adapter: factory, transactionOptions: { maxWait: 60_000, timeout: 60_000 } });
+  context.after(() => prisma.$disconnect());
+  const send = transaction.queryRaw.bind(transaction);
+  let publishing: Promise<unknown> = Promise.resolve();
+
+  // The callback fails when the insert is about to be sent, and the insert waits for the rollback.
+  const ended: Promise<unknown> = prisma.$transaction(
+    (tx) =>
+      new Promise((_, fail) => {
+        context.mock.method(transaction, 'queryRaw', async (query: Parameters<typeof send>[0]) => {
+          if (query.sql.startsWith('insert')) {
+            fail(FAILURE);
+            await Promise.allSettled([ended]);
+          }
+          return send(query);
+        });
+        publishing = publish(tx, 'overtaken', 1);
+        publishing.catch(fail);
+      }),
+  );
+
+  await assert.rejects(ended, FAILURE);
+  await assert.rejects(publishing);
+  assert.deepEqual(await messagesOf('mysql', 'overtaken'), []);
 });

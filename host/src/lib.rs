@@ -2,10 +2,13 @@
 //!
 //! In layers, from the seam upwards; `ARCHITECTURE.md` follows one message through them.
 
+mod escape;
+pub mod exact_json;
 pub mod handler;
 mod input;
 mod outage;
 pub mod process;
+mod redact;
 pub mod times;
 pub mod toml_reader;
 

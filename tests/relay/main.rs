@@ -35,6 +35,7 @@ mod publish_mysql;
 mod publish_page;
 mod readme;
 mod ready;
+mod redaction;
 mod redis;
 mod service;
 mod signatures;

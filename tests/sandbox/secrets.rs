@@ -102,7 +102,7 @@ async fn a_whole_url_may_be_a_secret_and_shows_nowhere() {
 
     let path = hook.strip_prefix(&server.url()).unwrap();
     assert!(server.requests()[0].starts_with(&format!("POST {path} HTTP/1.1\r\n")), "{:?}", server.requests());
-    assert_eq!(error(&handled.outcome), "[secret], [secret], [secret]?v=1");
+    assert_eq!(error(&handled.outcome), "[secret], [secret], [secret]");
     assert!(!format!("{handled:?}").contains("canary-"), "{handled:?}");
     assert_eq!(logs.hits(), Vec::<String>::new());
 }
@@ -190,7 +190,7 @@ fn hmac_start(key: &str, data: &[u8]) -> i64 {
 }
 
 #[tokio::test]
-async fn a_secret_that_a_reused_instance_was_told_by_its_target_is_struck_out_of_later_answers() {
+async fn a_secret_that_a_reused_instance_was_told_by_its_target_is_redacted_in_later_errors() {
     let server = echo();
     let url = server.url();
     let length = url.len();
@@ -226,7 +226,7 @@ async fn a_secret_that_a_reused_instance_was_told_by_its_target_is_struck_out_of
 }
 
 #[tokio::test]
-async fn a_secret_that_is_cut_off_at_the_end_of_an_excerpt_is_struck_out_too() {
+async fn a_secret_that_is_cut_off_at_the_end_of_an_excerpt_is_redacted_too() {
     let server = Server::start(|stream, _| answer(stream, "200 OK", &format!("{}{SECRET}", "x".repeat(1010))));
     let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nAPI_KEY = [\"{0}\"]", server.url());
     let guest = sends_with("POST", &server.url(), &[("x-key", "{{secret:API_KEY}}")], "", TELL);

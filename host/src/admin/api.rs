@@ -1,8 +1,11 @@
 //! The API: everything that the command line shows and does, as JSON. Changes accept only JSON, which a form of another
 //! site cannot send.
 
+use axum::body::to_bytes;
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
@@ -48,7 +51,14 @@ pub fn router() -> Router<Admin> {
         .route("/keys", get(keys))
         .route("/keys/actions/{action}", post(act_on_key))
         .fallback(|| async { Problem::NotFound("the API has no such path".into()) });
-    Router::new().nest("/api", api)
+    Router::new().nest("/api", api.layer(map_response(escaped)))
+}
+
+/// Escapes the control characters that JSON permits in strings, since responses are often printed by `curl`.
+async fn escaped(response: Response) -> Response {
+    let (head, body) = response.into_parts();
+    let Ok(json) = to_bytes(body, usize::MAX).await else { return StatusCode::INTERNAL_SERVER_ERROR.into_response() };
+    Response::from_parts(head, crate::escape::json(&String::from_utf8_lossy(&json)).into_owned().into())
 }
 
 type Answer<T> = Result<Json<T>, Problem>;

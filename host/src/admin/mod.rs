@@ -179,5 +179,5 @@ async fn metrics(State(admin): State<Admin>) -> String {
 
 fn rendered(metrics: &PrometheusHandle) -> String {
     metrics.run_upkeep();
-    metrics.render()
+    crate::escape::metrics(&metrics.render()).into_owned()
 }

@@ -1,5 +1,7 @@
 //! Database URLs as people may see them: without their password.
 
+use std::ops::Range;
+
 /// Names the database of `url` in a way that is the same in every folder of this machine: an SQLite file by its
 /// absolute path. A password is left out.
 pub fn whole_name(url: &str) -> String {
@@ -9,23 +11,38 @@ pub fn whole_name(url: &str) -> String {
     format!("sqlite:{whole}")
 }
 
-/// Replaces the password in a database URL by `…`, so that it can be shown.
+/// Replaces the passwords in a database URL with `…`, so that it can be shown.
 pub fn without_password(url: &str) -> String {
-    let Some((scheme, rest)) = url.split_once("://") else { return url.into() };
-    // Split at the last `@`, since a password that is not escaped may hold any other character, `/` and `?` too.
-    let rest = match rest.rsplit_once('@').and_then(|(user, host)| Some((user.split_once(':')?.0, host))) {
-        Some((user, host)) => format!("{user}:…@{host}"),
-        None => rest.into(),
-    };
-    let mut shown = format!("{scheme}://");
-    let mut rest = rest.as_str();
-    while let Some(at) = rest.find("password=") {
-        let (before, value) = rest.split_at(at + "password=".len());
-        shown.push_str(before);
-        shown.push('…');
-        rest = &value[value.find('&').unwrap_or(value.len())..];
+    let (mut shown, mut done) = (String::new(), 0);
+    for password in passwords(url) {
+        if password.start >= done {
+            shown.extend([&url[done..password.start], "…"]);
+        }
+        done = done.max(password.end);
     }
-    shown + rest
+    shown + &url[done..]
+}
+
+/// Finds the passwords in a database URL, in order. Also reads the connection strings of other drivers, such as
+/// `user:password@tcp(host)` and `host=db password=…`, since the error that rejects one shows it.
+pub fn passwords(url: &str) -> Vec<Range<usize>> {
+    if url.starts_with("sqlite:") {
+        return Vec::new();
+    }
+    let start = url.find("://").map_or(0, |at| at + 3);
+    // The last `@` counts, since an unescaped password may contain any other character, even `/` and `?`.
+    let in_userinfo =
+        url[start..].rfind('@').and_then(|at| Some(start + url[start..start + at].find(':')? + 1..start + at));
+    let lower = url.to_ascii_lowercase();
+    let in_parameters =
+        ["password=", "pwd="].into_iter().flat_map(|name| lower.match_indices(name)).map(|(at, name)| {
+            let value = at + name.len();
+            // Outside a URL, quoting decides where a value ends, so everything after it is hidden.
+            value..url[value..].find('&').filter(|_| start > 0).map_or(url.len(), |end| value + end)
+        });
+    let mut found: Vec<_> = in_userinfo.into_iter().chain(in_parameters).collect();
+    found.sort_by_key(|password| password.start);
+    found
 }
 
 #[cfg(test)]
@@ -42,6 +59,9 @@ mod tests {
             ("postgres://shop:can/ary@db/shop", "postgres://shop:…@db/shop"),
             ("postgres://shop:can?ary@db/shop", "postgres://shop:…@db/shop"),
             ("postgres:///shop?password=can@ary&sslpassword=canary", "postgres:///shop?password=…&sslpassword=…"),
+            ("host=db user=shop password='can ary' dbname=shop", "host=db user=shop password=…"),
+            ("Server=db;Uid=shop;Pwd=canary", "Server=db;Uid=shop;Pwd=…"),
+            ("shop:canary@tcp(db:3306)/shop", "shop:…@tcp(db:3306)/shop"),
             ("postgres://shop@db/shop", "postgres://shop@db/shop"),
             ("sqlite:outbox.db", "sqlite:outbox.db"),
         ] {

@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use outboxd_core::one_line;
 use serde::Serialize;
 
+use crate::escape;
 use crate::operator::words::short_id;
 use crate::process::logging;
 pub use crate::times::{moment, relative, span};
@@ -36,13 +37,18 @@ fn end_unless_written(written: io::Result<()>) {
 
 /// Prints `value` as one JSON document.
 pub fn json(value: &impl Serialize) -> anyhow::Result<()> {
-    line(serde_json::to_string_pretty(value)?);
+    line(json_text(value)?);
     Ok(())
+}
+
+/// Formats `value` as indented JSON that is safe to show in a terminal.
+pub fn json_text(value: &impl Serialize) -> serde_json::Result<String> {
+    Ok(escape::json(&serde_json::to_string_pretty(value)?).into_owned())
 }
 
 /// Prints a remark on a result to stderr, where it disturbs no program that reads the result.
 pub fn note(text: &str) {
-    logging::say(&format!("outboxd: {text}"));
+    logging::say(&format!("outboxd: {}", escape::line(text)));
 }
 
 /// Prints the first `limit` items as JSON or as a table, and says if there are more.

@@ -26,8 +26,8 @@ pub struct RecordArgs {
     /// the target's last answer; for a success it replaces a failed answer with 200
     #[arg(long, value_name = "OUTCOME", default_value = "success", value_parser = ["success", "retry", "cancel", "fault"])]
     expect: String,
-    /// Replace mail addresses with placeholders, and so the values of fields and headers whose names contain words such as
-    /// password, token or phone
+    /// Replace email addresses, configured secrets and credentials in URLs with placeholders, and so the values of fields
+    /// and headers whose names contain words such as password, token or phone
     #[arg(long)]
     redact: bool,
     /// Replace the values of these fields (at any depth) and headers with placeholders, for example iban,note. The name
@@ -46,8 +46,9 @@ pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
     match &args.output {
         None => output::json(&golden)?,
         Some(file) => {
+            let text = output::json_text(&golden)? + "\n";
             let folder = file.parent().map_or(Ok(()), fs::create_dir_all);
-            let written = folder.and_then(|()| File::create_new(file)?.write_all(format!("{golden:#}\n").as_bytes()));
+            let written = folder.and_then(|()| File::create_new(file)?.write_all(text.as_bytes()));
             written.with_context(|| format!("cannot write the new file {file:?}"))?;
             output::line(format!("wrote {}; \"outboxd plugin test\" plays it", file.display()));
         }
@@ -57,6 +58,6 @@ pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
     } else {
         Vec::from_iter(struck).join(", ")
     };
-    output::note(&format!("struck out: {}; read the rest before you share it", one_line(&names, 1000)));
+    output::note(&format!("redacted: {}; read the rest before you share it", one_line(&names, 1000)));
     Ok(())
 }

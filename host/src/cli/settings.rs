@@ -9,13 +9,16 @@ use std::time::Duration;
 
 use outboxd_core::DatabaseKind;
 use outboxd_store::{OnDelivered, StoreOptions, TableName};
+use secrecy::ExposeSecret;
 
+use super::database_name::passwords;
 use super::options::Global;
-use crate::brokers::{BrokerOptions, Brokers, Route};
+use crate::brokers::{BrokerOptions, Brokers, Login, Route};
 use crate::config::{self, Config, Environment, Overrides, Purpose};
 use crate::input::{self, SETTINGS_BYTES_MAX};
 use crate::plugin::egress::AddressGuard;
 use crate::plugin::{Compiler, PluginOptions, SandboxOptions};
+use crate::redact;
 use crate::toml_reader::ConfigError;
 
 /// Mistakes in the settings, all at once. Each is shown on a line of its own.
@@ -60,7 +63,23 @@ pub fn load(global: &Global, mut overrides: Overrides, purpose: Purpose) -> anyh
         Err(error) => return Err(WrongSettings::one(format!("cannot read {path:?}: {error}"))),
     };
     let file = text.as_deref().map(|text| (path.as_path(), text));
-    config::resolve(file, overrides, &Environment::of_process(), purpose).map_err(|errors| WrongSettings(errors).into())
+    let config = config::resolve(file, overrides, &Environment::of_process(), purpose).map_err(WrongSettings)?;
+    redact_secrets_of(&config);
+    Ok(config)
+}
+
+/// Keeps every secret of the configuration out of logs, errors and the history of messages.
+fn redact_secrets_of(config: &Config) {
+    let mut secrets = config.secrets.values();
+    secrets.extend(config.admin_token.clone());
+    for broker in config.brokers.values() {
+        let Login { password, token, nkey, credentials, sentinel_password, user: _ } =
+            Login::clone(&broker.login.load());
+        secrets.extend([password, token, nkey, credentials, sentinel_password].into_iter().flatten());
+    }
+    let urls = config.listen_database.iter().chain([&config.database]);
+    let in_urls = urls.flat_map(|url| passwords(url).into_iter().map(|password| &url[password]));
+    redact::configure(secrets.iter().map(ExposeSecret::expose_secret).chain(in_urls));
 }
 
 /// Reads the configuration for a command that runs no plugins, so that secrets may be absent.

@@ -42,10 +42,10 @@ pub fn story(message: &MessageDetail, topics: &[TopicStats]) -> String {
         line("headers", one_line(&message.headers.to_string(), 2000));
     }
     if let Some(error) = &summary.last_error {
-        line("error", safe_text(error, 8 << 10));
+        line("error", indented(error, 8 << 10));
     }
     match &message.payload {
-        Some(payload) => line("payload", safe_text(payload, 64 << 10)),
+        Some(payload) => line("payload", indented(payload, 64 << 10)),
         None => line("payload", format!("{} bytes, too large to show", message.payload_bytes)),
     }
     if message.history.is_empty() {
@@ -56,6 +56,11 @@ pub fn story(message: &MessageDetail, topics: &[TopicStats]) -> String {
     }
     text.truncate(text.trim_end().len());
     text
+}
+
+/// Indents the further lines of a value, so that none of them can pass for a field or an attempt.
+fn indented(text: &str, bytes_max: usize) -> String {
+    safe_text(text, bytes_max).replace('\n', "\n           ")
 }
 
 /// Names a reason to wait that the message's own row does not show.
@@ -101,7 +106,7 @@ fn attempt(entry: &HistoryEntry, trace: Option<&str>) -> String {
         [("error", &entry.error), ("request", &entry.request), ("answer", &entry.response), ("trace", &trace)]
     {
         if let Some(value) = value.as_ref().filter(|value| !value.is_empty()) {
-            let _ = write!(text, "\n    {name}: {}", safe_text(value, 2000));
+            let _ = write!(text, "\n    {name}: {}", indented(value, 2000));
         }
     }
     text

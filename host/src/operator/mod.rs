@@ -6,6 +6,7 @@
 
 pub mod act;
 pub mod activity;
+mod anonymize;
 pub mod causes;
 pub mod find;
 pub mod person;

@@ -1,9 +1,7 @@
 //! Hands real messages to a candidate plugin, as their first attempt after a redrive. Nothing is written: no result, no
 //! follow-up and no checkpoint.
 
-use outboxd_core::{
-    Attempt, Claim, Jitter, LeaseId, Message, MessageId, Order, Payload, State, Transition, decide, request_line,
-};
+use outboxd_core::{Attempt, Claim, Jitter, LeaseId, Message, MessageId, Order, Payload, State, Transition, decide};
 use outboxd_store::{OutboxAdmin, StoreError};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -118,14 +116,14 @@ pub async fn try_one(
         Err(why) => return Ok(Tried { error: Some(why), ..skipped }),
     };
     let transition = decide(invoked.outcome, None, Attempt(1), &plugin.manifest.retry, Jitter::new(0.0));
-    let request = |(index, Exchange { method, url, answer, .. }): (usize, &Exchange)| {
+    let request = |(index, Exchange { line, answer, .. }): (usize, &Exchange)| {
         let source = match answers {
             Answers::Live => "",
             _ if recorded == Some(index) => " (recorded)",
             _ if answer.starts_with("denied") => "",
             _ => " (assumed)",
         };
-        format!("{} -> {answer}{source}", request_line(method, url))
+        format!("{line} -> {answer}{source}")
     };
     let send = |BrokerSend { broker, destination, answer, .. }: &BrokerSend| {
         let source = if answers != Answers::Live && *answer == "confirmed" { " (assumed)" } else { "" };
@@ -168,9 +166,7 @@ async fn call(
         return Ok((first, None));
     };
     let took_a_reply = |exchange: &Exchange| exchange.answer.starts_with("200");
-    let is_the_same = |exchange: &Exchange| {
-        attempt.request.as_ref().is_none_or(|line| *line == request_line(&exchange.method, &exchange.url))
-    };
+    let is_the_same = |exchange: &Exchange| attempt.request.as_ref().is_none_or(|line| *line == exchange.line);
     let Some(index) = first.requests.iter().rposition(|exchange| took_a_reply(exchange) && is_the_same(exchange))
     else {
         return Ok((first, None));

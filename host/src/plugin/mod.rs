@@ -8,7 +8,7 @@
 //! serving/    routes a topic's messages to the version that serves, and judges that version's health
 //! sandbox/    hands one message to the guest, bounds the call, and judges its end
 //! egress/       guards everything that the guest sends
-//! secrets/      signs for the guest, and strikes secrets out of texts
+//! secrets/      holds the secrets and signs for the guest
 //! ```
 //!
 //! The rest of the program uses [`PluginHost`], the plugins of a folder, or [`OnePlugin`], a single component.

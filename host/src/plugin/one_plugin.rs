@@ -35,7 +35,7 @@ pub struct Invoked {
     /// The first hundred.
     pub requests: Vec<Exchange>,
     pub sends: Vec<BrokerSend>,
-    /// The start of the last answer, secrets struck out.
+    /// The redacted start of the response to the last request.
     pub response_excerpt: Option<String>,
     /// The follow-ups of a success. Nothing is written.
     pub published: Vec<Draft>,

@@ -10,7 +10,9 @@ use parking_lot::{Condvar, Mutex};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 
+use super::log_format::{self, SafeFields};
 use crate::plugin::ENGINE_NAME;
+use crate::{escape, redact};
 
 /// Most bytes that wait to be written. Further lines are dropped.
 const WAITING_BYTES_MAX: usize = 1 << 20;
@@ -53,7 +55,7 @@ pub fn start() {
             say(&format!("outboxd: OUTBOXD_LOG_FORMAT={other:?} is neither \"text\" nor \"json\"; using \"text\""))
         }
     }
-    lines.with_ansi(io::stderr().is_terminal()).init();
+    lines.fmt_fields(SafeFields).with_ansi(io::stderr().is_terminal()).init();
 }
 
 /// Writes a line that no filter holds back in the format of the log.
@@ -61,9 +63,10 @@ fn formatted(level: &str, text: &str) -> String {
     match FORMAT.as_str() {
         "json" => {
             let timestamp = humantime::format_rfc3339_micros(SystemTime::now()).to_string();
-            format!("{}\n", serde_json::json!({ "timestamp": timestamp, "level": level, "message": text }))
+            let line = serde_json::json!({ "timestamp": timestamp, "level": level, "message": text });
+            log_format::safe_json(&format!("{line}\n"))
         }
-        _ => format!("{text}\n"),
+        _ => format!("{}\n", escape::lines(&redact::text(text))),
     }
 }
 
@@ -78,7 +81,7 @@ pub fn say_at(level: &str, text: &str) {
         Some(queue) => queue.push(formatted(level, text).as_bytes()),
         // An error is ignored: there is nowhere else to report it.
         None => {
-            let _ = writeln!(io::stderr(), "{text}");
+            let _ = write!(io::stderr(), "{}", formatted(level, text));
         }
     }
 }
@@ -187,8 +190,10 @@ impl Write for Line<'_> {
 
 impl Drop for Line<'_> {
     fn drop(&mut self) {
-        if !self.text.is_empty() {
-            self.queue.push(&self.text);
+        match FORMAT.as_str() {
+            _ if self.text.is_empty() => {}
+            "json" => self.queue.push(log_format::safe_json(&String::from_utf8_lossy(&self.text)).as_bytes()),
+            _ => self.queue.push(&self.text),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The process and its surroundings: the log, signals and systemd.
 
+mod log_format;
 pub mod logging;
 pub mod shutdown;
 pub mod systemd;

@@ -167,6 +167,8 @@ impl Reader {
     }
 
     fn note(&self, line: usize, key: String, message: String) {
+        // A mistake quotes its value, which may be a URL with credentials.
+        let message = crate::redact::text_with_urls(&message).into_owned();
         self.source.errors.borrow_mut().push(ConfigError { file: self.source.file.clone(), line, key, message });
     }
 

@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::bail;
 use outboxd_core::{Attempt, Claim, Draft, LeaseId, Message, MessageId, Order, Outcome, Payload, one_line};
-use serde_json::{Value, json};
+use serde_json::json;
 use uuid::Uuid;
 
 use super::AbsentSecrets;
@@ -12,6 +12,7 @@ use super::args::InvokeArgs;
 use crate::cli::options::Global;
 use crate::cli::output;
 use crate::cli::settings::{self, WrongSettings};
+use crate::exact_json::ExactJson;
 use crate::plugin::{BrokerSend, Exchange, Invoked};
 
 /// Delivers one message with a component. Its requests are really sent, and its log lines go to stderr.
@@ -27,18 +28,19 @@ pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
     let invoked = one.resume(&claim, args.saved.clone().map(String::into_bytes)).await.map_err(anyhow::Error::msg)?;
     let (word, error, after) = parts(&invoked.outcome);
     if args.json {
-        output::json(&json!({
+        let result = ExactJson::of(json!({
             "outcome": word,
             "error": error,
             "after_ms": after.map(|after| after.as_millis() as u64),
             "requests": invoked.requests,
             "sends": invoked.sends,
             "response_excerpt": invoked.response_excerpt,
-            "published": invoked.published.iter().map(published).collect::<Vec<_>>(),
             "saved": invoked.saved.as_deref().map(String::from_utf8_lossy),
             "cpu_us": invoked.cpu.as_micros() as u64,
             "memory_bytes": invoked.memory_bytes,
-        }))?;
+        }));
+        let published = ExactJson::Array(invoked.published.iter().map(published).collect());
+        output::json(&result.merged(Some(ExactJson::object([("published", published)]))))?;
     } else {
         print(&invoked, word, error, after);
     }
@@ -49,7 +51,7 @@ fn print(invoked: &Invoked, word: &str, error: Option<&str>, after: Option<std::
     let error = error.map(|error| format!(": {}", one_line(error, 2000))).unwrap_or_default();
     let after = after.map(|after| format!(", retry after {}", humantime::format_duration(after))).unwrap_or_default();
     output::line(format!("outcome   {word}{error}{after}"));
-    for Exchange { method, url, answer, ms } in &invoked.requests {
+    for Exchange { method, url, answer, ms, .. } in &invoked.requests {
         let (method, url) = (one_line(method, 20), one_line(url, 500));
         output::line(format!("request   {method} {url} -> {} in {ms} ms", one_line(answer, 200)));
     }
@@ -76,14 +78,14 @@ fn print(invoked: &Invoked, word: &str, error: Option<&str>, after: Option<std::
 }
 
 /// A follow-up with the fields that a golden message expects.
-fn published(draft: &Draft) -> Value {
-    json!({
-        "topic": draft.topic,
-        "key": draft.key,
-        "payload": serde_json::from_str(&draft.payload).unwrap_or_else(|_| Value::from(draft.payload.as_str())),
-        "headers": draft.headers,
-        "delay_ms": draft.delay.as_millis() as u64,
-    })
+fn published(draft: &Draft) -> ExactJson {
+    ExactJson::object([
+        ("topic", ExactJson::of(&draft.topic)),
+        ("key", ExactJson::of(&draft.key)),
+        ("payload", draft.payload.parse().unwrap_or_else(|_| ExactJson::of(&draft.payload))),
+        ("headers", ExactJson::of(&draft.headers)),
+        ("delay_ms", ExactJson::of(draft.delay.as_millis() as u64)),
+    ])
 }
 
 fn parts(outcome: &Outcome) -> (&'static str, Option<&str>, Option<std::time::Duration>) {

@@ -43,7 +43,7 @@ impl CallEgress {
             )));
         }
         let (key_id, secret_key) = (self.secret(key_id)?, self.secret(secret_key)?);
-        self.redactor.watch(&key_id);
+        self.redactor.watch_secret(&key_id);
         Ok(Some(AwsSigner { region: region.into(), service: service.into(), key_id, secret_key }))
     }
 }

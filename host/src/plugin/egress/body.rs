@@ -14,7 +14,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::error::EgressError;
-use super::last_response::LastResponse;
+use super::last_response::Record;
 use super::target::{Awaited, TargetStatus};
 
 /// The body of a request on its way out.
@@ -37,7 +37,7 @@ pub(crate) fn take(left: &AtomicU64, bytes: usize) -> bool {
 pub(crate) struct ResponseBody {
     body: AnswerBody,
     left: Arc<AtomicU64>,
-    record: Arc<LastResponse>,
+    record: Arc<Record>,
     target_status: Arc<Mutex<TargetStatus>>,
     /// Set while the guest waits for the next bytes. A guest that does not read the body waits for none.
     awaited: Option<Awaited>,
@@ -69,7 +69,7 @@ impl ResponseBody {
     pub(super) fn new(
         body: AnswerBody,
         left: Arc<AtomicU64>,
-        record: Arc<LastResponse>,
+        record: Arc<Record>,
         target_status: Arc<Mutex<TargetStatus>>,
         waits: BodyWaits,
         under_way: OwnedSemaphorePermit,

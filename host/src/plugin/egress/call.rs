@@ -18,7 +18,7 @@ use super::last_response::LastResponse;
 use super::origin::{self, Culprit};
 use super::target::TargetStatus;
 use crate::plugin::limits::Limits;
-use crate::plugin::secrets::Redactor;
+use crate::redact::Redactor;
 
 /// The outgoing traffic of one call: one guard and one budget for each way that a guest may send. Clones share them.
 #[derive(Clone)]
@@ -48,7 +48,7 @@ pub(crate) struct Shared {
     pub(super) refusal: Mutex<Option<String>>,
     pub(super) culprit: Mutex<Option<Culprit>>,
     pub(super) failure: Mutex<Option<String>>,
-    pub(super) last_response: Arc<LastResponse>,
+    pub(super) last_response: LastResponse,
     pub(super) target_status: Arc<Mutex<TargetStatus>>,
 }
 
@@ -62,6 +62,7 @@ impl Deref for CallEgress {
 
 impl CallEgress {
     pub(crate) fn new(gateway: Arc<Gateway>, limits: &Limits, redactor: Redactor, claim: Option<Arc<Claim>>) -> Self {
+        redactor.begin(&gateway.url_credentials, claim.as_ref().map(|claim| claim.message.id));
         CallEgress(Arc::new(Shared {
             gateway,
             redactor,
@@ -79,7 +80,7 @@ impl CallEgress {
             refusal: Mutex::default(),
             culprit: Mutex::default(),
             failure: Mutex::default(),
-            last_response: Arc::default(),
+            last_response: LastResponse::default(),
             target_status: Arc::default(),
         }))
     }

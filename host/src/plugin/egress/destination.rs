@@ -105,7 +105,8 @@ impl Destination {
         let (host, port) = split_port(authority)?;
         let port = match port {
             None => scheme.default_port(),
-            Some(digits) => parse_port(digits)?,
+            // Not quoted: it may be the start of a password that contains a slash.
+            Some(digits) => parse_port(digits).map_err(|_| "the text after the host is no port from 1 to 65535")?,
         };
         Ok(Destination { scheme, host: Host::parse(host)?, port })
     }

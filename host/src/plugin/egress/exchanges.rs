@@ -6,7 +6,9 @@ use http::Method;
 use parking_lot::Mutex;
 use serde::Serialize;
 
+use super::last_response::shown_request;
 use crate::brokers::{Outgoing, SendError};
+use crate::redact::Redactor;
 
 /// A call's list of exchanges ends here. Later ones are left out.
 const EXCHANGES_MAX: usize = 100;
@@ -22,7 +24,11 @@ pub(crate) struct Exchanges {
 #[derive(Clone, Debug, Serialize)]
 pub struct Exchange {
     pub method: String,
+    /// With its credentials redacted.
     pub url: String,
+    /// The request as a message's history records it.
+    #[serde(skip)]
+    pub line: String,
     /// The status, or the reason why nothing came back.
     pub answer: String,
     /// The time until the answer's head arrived, or until the plugin stopped waiting for it.
@@ -45,14 +51,20 @@ pub struct BrokerSend {
 
 impl Exchanges {
     /// Lists a request before it goes out: the call may end before an answer comes.
-    pub(super) fn begin(self: &Arc<Self>, method: &Method, url: &str) -> PendingExchange {
+    pub(super) fn begin(self: &Arc<Self>, method: &Method, url: &str, redactor: &Redactor) -> PendingExchange {
         let mut listed = self.requests.lock();
         let index = listed.len();
         if index < EXCHANGES_MAX {
-            let (method, url) = (method.to_string(), url.to_string());
-            listed.push(Exchange { method, url, answer: "no answer".into(), ms: 0 });
+            let (line, method, url) = (shown_request(method, url, redactor), method.to_string(), redactor.redact(url));
+            listed.push(Exchange { method, url, line, answer: "no answer".into(), ms: 0 });
         }
-        PendingExchange { exchanges: self.clone(), index, started: Instant::now(), answer: None }
+        PendingExchange {
+            exchanges: self.clone(),
+            redactor: redactor.clone(),
+            index,
+            started: Instant::now(),
+            answer: None,
+        }
     }
 
     pub(super) fn list_send(&self, broker: &str, message: &Outgoing, sent: &Result<(), SendError>, took: Duration) {
@@ -81,6 +93,7 @@ impl Exchanges {
 /// A listed request whose answer is still to come. If it is dropped, the list says "no answer".
 pub(super) struct PendingExchange {
     exchanges: Arc<Exchanges>,
+    redactor: Redactor,
     index: usize,
     started: Instant,
     answer: Option<String>,
@@ -88,7 +101,7 @@ pub(super) struct PendingExchange {
 
 impl PendingExchange {
     pub(super) fn end(mut self, answer: impl ToString) {
-        self.answer = Some(answer.to_string());
+        self.answer = Some(self.redactor.redact(&answer.to_string()));
     }
 }
 

@@ -7,6 +7,7 @@ use super::pool::Pool;
 use super::script::Script;
 use crate::brokers::Brokers;
 use crate::plugin::secrets::Secrets;
+use crate::redact::Values;
 
 /// The way out for the calls of one version: its policy, and a pool of connections of its own. Versions share no pool,
 /// since a pooled connection skips the checks that opened it.
@@ -16,6 +17,8 @@ pub(crate) struct Gateway {
     pub(super) secrets: Secrets,
     /// The texts of the manifest's `[settings]`.
     pub(super) settings: Arc<[String]>,
+    /// The credentials in the URLs among them.
+    pub(super) url_credentials: Arc<Values>,
     pub(super) transport: Transport,
     /// Opens connections of HTTP. Its guard checks raw TCP too.
     pub(super) connector: Connector,
@@ -40,7 +43,9 @@ impl Gateway {
         connector: Connector,
         brokers: Brokers,
     ) -> Arc<Self> {
+        let urls = settings.iter().filter(|setting| setting.contains("://"));
         Arc::new(Gateway {
+            url_credentials: Arc::new(Values::of(urls.flat_map(|url| outboxd_core::url_credentials(url)))),
             policy,
             secrets,
             settings,

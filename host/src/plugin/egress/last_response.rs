@@ -1,56 +1,99 @@
+//! Records a call's last request together with the response to that very request.
+
+use std::sync::Arc;
+
 use http::Method;
 use outboxd_core::{Clues, request_line};
 use parking_lot::Mutex;
 
-use crate::plugin::secrets::Redactor;
+use crate::redact::Redactor;
 
-/// The record keeps this much of the start of an answer. Bytes.
+/// The record keeps this much of the start of a response. Bytes.
 const EXCERPT_BYTES_MAX: usize = 1 << 10;
 
-/// The target's last answer: its status and the start of its body. Also the last request, which may have got none.
+/// The request that was last started or last got a response.
 #[derive(Default)]
-pub(super) struct LastResponse {
-    kept: Mutex<(Option<u16>, Vec<u8>)>,
-    asked: Mutex<Option<Asked>>,
-}
+pub(super) struct LastResponse(Mutex<Option<Arc<Record>>>);
 
-struct Asked {
+/// One request, and the status and the start of its response.
+#[derive(Default)]
+pub(super) struct Record {
     method: Method,
     /// The URL as the guest wrote it, with placeholders for secrets.
     url: String,
-    is_answered: bool,
+    response: Mutex<(Option<u16>, Vec<u8>)>,
+    redactor: Redactor,
 }
 
 impl LastResponse {
-    pub(super) fn ask(&self, method: &Method, url: &str) {
-        *self.asked.lock() = Some(Asked { method: method.clone(), url: url.into(), is_answered: false });
+    pub(super) fn ask(&self, method: &Method, url: &str, redactor: &Redactor) -> Arc<Record> {
+        let (method, url, redactor) = (method.clone(), url.into(), redactor.clone());
+        let record = Arc::new(Record { method, url, response: Mutex::default(), redactor });
+        *self.0.lock() = Some(record.clone());
+        record
     }
 
-    /// The last request, for the record of a failure. A request that the host refused is not the target's silence.
-    pub(super) fn clues(&self, redactor: &Redactor, was_refused: bool) -> Option<Box<Clues>> {
-        let Asked { method, url, is_answered } = self.asked.lock().take()?;
-        let request = Some(request_line(method.as_str(), &redactor.strike_out(&url)));
-        Some(Box::new(Clues { request, unanswered: !is_answered && !was_refused, trace_id: None }))
+    pub(super) fn begin(&self, record: &Arc<Record>, status: u16) {
+        record.response.lock().0 = Some(status);
+        *self.0.lock() = Some(record.clone());
     }
 
-    pub(super) fn begin(&self, status: u16) {
-        if let Some(asked) = &mut *self.asked.lock() {
-            asked.is_answered = true;
-        }
-        *self.kept.lock() = (Some(status), vec![]);
+    /// The last request, for the history of a failed attempt. A request that the host refused does not count as
+    /// unanswered.
+    pub(super) fn clues(&self, was_refused: bool) -> Option<Box<Clues>> {
+        let record = self.0.lock().clone()?;
+        let request = Some(shown_request(&record.method, &record.url, &record.redactor));
+        let unanswered = record.response.lock().0.is_none() && !was_refused;
+        Some(Box::new(Clues { request, unanswered, trace_id: None }))
     }
 
+    /// The status and the redacted start of the body.
+    pub(super) fn shown(&self) -> (Option<u16>, Option<String>) {
+        let Some(record) = self.0.lock().clone() else { return (None, None) };
+        let (status, excerpt) = &*record.response.lock();
+        let redacted = || record.redactor.redact(&String::from_utf8_lossy(excerpt));
+        (*status, (!excerpt.is_empty()).then(|| outboxd_core::safe_text(&redacted(), EXCERPT_BYTES_MAX)))
+    }
+}
+
+impl Record {
     pub(super) fn keep(&self, data: &[u8]) {
-        let mut kept = self.kept.lock();
-        let room = EXCERPT_BYTES_MAX.saturating_sub(kept.1.len());
-        kept.1.extend_from_slice(&data[..data.len().min(room)]);
+        let (_, excerpt) = &mut *self.response.lock();
+        let room = EXCERPT_BYTES_MAX.saturating_sub(excerpt.len());
+        if excerpt.is_empty() {
+            self.redactor.watch_response(data);
+        } else if room > 0 {
+            // A token may span two chunks.
+            self.redactor.watch_response(&[excerpt, data].concat());
+        }
+        excerpt.extend_from_slice(&data[..data.len().min(room)]);
     }
+}
 
-    /// The status and the start of the body, secrets struck out.
-    pub(super) fn shown(&self, redactor: &Redactor) -> (Option<u16>, Option<String>) {
-        let (status, excerpt) = self.kept.lock().clone();
-        let text = String::from_utf8_lossy(&excerpt);
-        let text = outboxd_core::safe_text(&redactor.strike_out(&text), EXCERPT_BYTES_MAX);
-        (status, Some(text).filter(|text| !text.is_empty()))
+/// Formats a request as a message's history shows it.
+pub(super) fn shown_request(method: &Method, url: &str, redactor: &Redactor) -> String {
+    redactor.redact(&request_line(method.as_str(), url))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_is_only_shown_with_its_own_request() {
+        let (last, redactor) = (LastResponse::default(), Redactor::default());
+        let request = || last.clues(false).map(|clues| (clues.request.unwrap(), clues.unanswered));
+        let first = last.ask(&Method::GET, "https://a.example/1", &redactor);
+        last.begin(&first, 200);
+
+        let second = last.ask(&Method::GET, "https://a.example/2", &redactor);
+        first.keep(b"first");
+        assert_eq!((request(), last.shown()), (Some(("GET https://a.example/2".into(), true)), (None, None)));
+
+        last.ask(&Method::GET, "https://a.example/3", &redactor);
+        last.begin(&second, 500);
+        second.keep(b"second");
+        assert_eq!(request(), Some(("GET https://a.example/2".into(), false)));
+        assert_eq!(last.shown(), (Some(500), Some("second".into())));
     }
 }

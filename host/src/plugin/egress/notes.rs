@@ -11,10 +11,10 @@ use super::error::EgressError;
 use super::exchanges::{BrokerSend, Exchanges};
 use super::origin::{self, Asked, Culprit};
 use super::script::Script;
-use crate::plugin::secrets::Redactor;
+use crate::redact::Redactor;
 
 impl CallEgress {
-    /// Knows the secrets that were sent out.
+    /// Knows the credentials that this instance has sent or received.
     pub(crate) fn redactor(&self) -> Redactor {
         self.redactor.clone()
     }
@@ -86,14 +86,14 @@ impl CallEgress {
         self.target_status.lock().retry_after()
     }
 
-    /// Strikes the secrets that this call sent out of the texts of its outcome.
-    pub(crate) fn strike_out(&self, outcome: &mut Outcome) {
+    /// Redacts the error of an outcome.
+    pub(crate) fn redact(&self, outcome: &mut Outcome) {
         match outcome {
             Outcome::Success => {}
             Outcome::Retry { error, .. }
             | Outcome::Cancel { error }
             | Outcome::Fault { error, .. }
-            | Outcome::Refused { error, .. } => *error = self.redactor.strike_out(error),
+            | Outcome::Refused { error, .. } => *error = self.redactor.redact(error),
         }
     }
 
@@ -101,13 +101,13 @@ impl CallEgress {
     pub(crate) fn clues(&self, outcome: &Outcome) -> Option<Box<Clues>> {
         match outcome {
             Outcome::Success => None,
-            _ => self.last_response.clues(&self.redactor, self.refusal.lock().is_some()),
+            _ => self.last_response.clues(self.refusal.lock().is_some()),
         }
     }
 
-    /// The status and the start of the last answer, secrets struck out.
+    /// The status and the redacted start of the response to the last request.
     pub(crate) fn last_response(&self) -> (Option<u16>, Option<String>) {
-        self.last_response.shown(&self.redactor)
+        self.last_response.shown()
     }
 }
 

@@ -6,11 +6,11 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use parking_lot::Mutex;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::body::{AnswerBody, RequestBody};
 use super::broker_script::BrokerScript;
 use super::error::EgressError;
+use crate::exact_json::ExactJson;
 
 /// The URL of a request as its guest wrote it, with placeholders for secrets: golden messages compare this one.
 #[derive(Clone)]
@@ -30,7 +30,7 @@ pub(crate) struct ScriptedReply {
     status: Option<u16>,
     headers: BTreeMap<String, String>,
     /// Text, or JSON that is sent as text.
-    body: Value,
+    body: Option<ExactJson>,
     /// Replaces the answer: `dns`, `connect`, `tls` or `timeout`.
     error: Option<String>,
 }
@@ -93,7 +93,8 @@ impl ScriptedReply {
             Some("timeout") => return Err(EgressError::FirstByteTimeout),
             Some(_) => return Err(EgressError::Connect("as the golden message says".into())),
         }
-        let body = Full::new(Bytes::from(text_of(&self.body))).map_err(|never| match never {}).boxed_unsync();
+        let text = self.body.as_ref().map(ExactJson::text).unwrap_or_default();
+        let body = Full::new(Bytes::from(text)).map_err(|never| match never {}).boxed_unsync();
         let mut response = Response::new(body);
         *response.status_mut() = StatusCode::from_u16(self.status.unwrap_or(200)).unwrap_or(StatusCode::OK);
         for (name, value) in &self.headers {
@@ -104,14 +105,5 @@ impl ScriptedReply {
             response.headers_mut().append(name, value);
         }
         Ok(response)
-    }
-}
-
-/// Text as it is, `null` as nothing, anything else as JSON.
-fn text_of(value: &Value) -> String {
-    match value {
-        Value::Null => String::new(),
-        Value::String(text) => text.clone(),
-        json => json.to_string(),
     }
 }

@@ -1,3 +1,4 @@
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use http::header::{HeaderMap, HeaderValue, USER_AGENT};
@@ -14,6 +15,7 @@ use super::destination::Destination;
 use super::error::EgressError;
 use super::exchanges::PendingExchange;
 use super::gateway::Transport;
+use super::last_response::Record;
 use super::origin::Asked;
 use super::policy::{self, Piece};
 use super::receipt::is_receipt;
@@ -28,6 +30,7 @@ pub(crate) struct Ticket {
     request: Request<()>,
     under_way: OwnedSemaphorePermit,
     listed: Option<PendingExchange>,
+    record: Arc<Record>,
 }
 
 impl Ticket {
@@ -45,10 +48,12 @@ impl CallEgress {
     /// Admits a request by its URL, its headers, the grant and the budget; the network is not asked. Secrets are filled
     /// in last.
     pub(crate) fn admit(&self, method: Method, url: Url, headers: HeaderMap) -> Result<Ticket, EgressError> {
-        self.last_response.ask(&method, &url.written);
-        let listed = self.gateway.exchanges.as_ref().map(|exchanges| exchanges.begin(&method, &url.written));
+        self.redactor.watch_headers(&headers);
+        let record = self.last_response.ask(&method, &url.written, &self.redactor);
+        let listed =
+            self.gateway.exchanges.as_ref().map(|exchanges| exchanges.begin(&method, &url.written, &self.redactor));
         match self.try_admit(method, url, headers) {
-            Ok((destination, request, under_way)) => Ok(Ticket { destination, request, under_way, listed }),
+            Ok((destination, request, under_way)) => Ok(Ticket { destination, request, under_way, listed, record }),
             Err(error) => {
                 end(listed, &error);
                 Err(error)
@@ -118,7 +123,7 @@ impl CallEgress {
                     if let Transport::Script(_) = self.gateway.transport {
                         return Ok(None);
                     }
-                    self.redactor.watch(&secret);
+                    self.redactor.watch_secret(&secret);
                     filled.push_str(secret.expose_secret());
                 }
             }
@@ -137,7 +142,7 @@ impl CallEgress {
         body: RequestBody,
         waits: Waits,
     ) -> Result<Response<ResponseBody>, EgressError> {
-        let Ticket { destination, request, under_way, listed } = ticket;
+        let Ticket { destination, request, under_way, listed, record } = ticket;
         let started = Instant::now();
         let method = request.method().clone();
         let awaited = Awaited::new(&self.target_status);
@@ -159,9 +164,9 @@ impl CallEgress {
             }
         }
         let response = sent?;
-        self.last_response.begin(response.status().as_u16());
+        self.last_response.begin(&record, response.status().as_u16());
         let waits = waits.of_body(is_receipt(&method, response.status()));
-        let (left, record) = (self.download_left.clone(), self.last_response.clone());
+        let left = self.download_left.clone();
         let target_status = self.target_status.clone();
         Ok(response.map(|body| ResponseBody::new(body, left, record, target_status, waits, under_way)))
     }

@@ -77,7 +77,7 @@ impl CallEgress {
         let admitted = self.try_admit_connection(address).inspect_err(|error| self.note(error));
         if let Some(exchanges) = &self.gateway.exchanges {
             let said = admitted.as_ref().map_or_else(ToString::to_string, |()| "allowed".into());
-            exchanges.begin(&Method::CONNECT, &address.to_string()).end(said);
+            exchanges.begin(&Method::CONNECT, &address.to_string(), &self.redactor).end(said);
         }
         if admitted.is_ok() {
             // It counts as failed until it is connected: the call may end before.

@@ -38,6 +38,7 @@ fn parse(text: &str) -> Option<Uri> {
 impl CallEgress {
     /// Reads a URL and fills in its secrets.
     pub(crate) fn url(&self, written: &str) -> Result<Url, EgressError> {
+        self.redactor.watch_url(written);
         if let Some(pieces) = placeholders(written) {
             return self.fill_in_url(written, &pieces).map_err(|error| self.noted(error));
         }
@@ -51,7 +52,11 @@ impl CallEgress {
     /// The same for a URL that `wasi:http` has read already.
     pub(crate) fn read_url(&self, uri: Uri) -> Result<Url, EgressError> {
         let written = uri.to_string();
-        if placeholders(&written).is_some() { self.url(&written) } else { Ok(Url { written, uri, secrets: vec![] }) }
+        if placeholders(&written).is_some() {
+            return self.url(&written);
+        }
+        self.redactor.watch_url(&written);
+        Ok(Url { written, uri, secrets: vec![] })
     }
 
     fn fill_in_url(&self, written: &str, pieces: &[Piece<'_>]) -> Result<Url, EgressError> {
@@ -74,7 +79,7 @@ impl CallEgress {
             let named = safe_text(written, 200);
             EgressError::Denied(format!("{named:?} is no URL once its secrets are filled in"))
         })?;
-        let destination = Destination::of(&uri).map_err(|why| EgressError::Denied(self.redactor().strike_out(&why)))?;
+        let destination = Destination::of(&uri).map_err(|why| EgressError::Denied(self.redactor.redact(&why)))?;
         secrets.iter().try_for_each(|name| self.may_carry(name, &destination))?;
         Ok(Url { written: written.into(), uri, secrets })
     }
@@ -91,24 +96,9 @@ impl CallEgress {
             let stand_in = if place == Place::Start { bound_to.map(HostPattern::example) } else { None };
             return Ok(stand_in.unwrap_or_else(|| "secret".into()).into());
         }
-        let text = place.encoded(secret.expose_secret().trim());
-        let redactor = self.redactor();
-        if place != Place::Start {
-            redactor.watch(&secret);
-        }
-        telling_parts(place.hidden(&text)).for_each(|part| redactor.watch(&part.into()));
-        Ok(text.into())
+        self.redactor.watch_secret(&secret);
+        Ok(place.encoded(secret.expose_secret().trim()).into())
     }
-}
-
-/// A shorter part of a secret path is a word such as `services`.
-const TELLING_BYTES_MIN: usize = 12;
-
-/// The parts of a secret that a target may repeat: the whole, the part before its query, and each piece that is long
-/// enough to be secret by itself.
-fn telling_parts(text: &str) -> impl Iterator<Item = &str> {
-    let parts = text.split(['/', '?', '&', '=']).filter(|part| part.len() >= TELLING_BYTES_MIN);
-    std::iter::once(text).chain(text.split('?').take(1)).chain(parts)
 }
 
 impl Place {
@@ -119,15 +109,6 @@ impl Place {
         }
         let (_, rest) = text.split_once("://")?;
         rest.contains(['/', '?']).then(|| if rest.contains('?') { Place::Query } else { Place::Path })
-    }
-
-    /// The part of a secret's text that must be hidden. The host of a whole URL stands in the grant, and errors need
-    /// it.
-    fn hidden(self, text: &str) -> &str {
-        match (self, text.split_once("://")) {
-            (Place::Start, Some((_, rest))) => rest.find(['/', '?']).map_or("", |at| &rest[at..]),
-            _ => text,
-        }
     }
 
     /// The secret as its place needs it: a whole URL stays as it is; elsewhere each character that would end the part
@@ -155,18 +136,6 @@ mod tests {
         for amid in ["h", "https:", "https://", "https://a.", "/"] {
             assert_eq!(Place::after(amid), None, "{amid}");
         }
-    }
-
-    #[test]
-    fn a_whole_url_is_secret_except_for_its_host() {
-        let parts = |url| telling_parts(Place::Start.hidden(url)).collect::<Vec<_>>();
-
-        assert_eq!(
-            parts("https://a.test/services/0123456789ab?v=1"),
-            ["/services/0123456789ab?v=1", "/services/0123456789ab", "0123456789ab"]
-        );
-        assert_eq!(parts("https://a.test?key=0123456789ab"), ["?key=0123456789ab", "", "0123456789ab"]);
-        assert_eq!(parts("https://a.test"), ["", ""]);
     }
 
     #[test]

@@ -3,6 +3,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use outboxd_core::{Attempt, Claim, LeaseId, Message, MessageId, Order, Outcome, Payload, one_line, safe_text};
 use serde::Deserialize;
@@ -12,10 +13,12 @@ use uuid::Uuid;
 use super::golden_sends::ExpectedSend;
 use super::golden_sequels::{Published, Saved, resumed_at};
 use crate::brokers::Protocol;
+use crate::exact_json::ExactJson;
 use crate::input::without_bom;
 use crate::plugin::egress::{BrokerScript, Script, ScriptedConfirm, ScriptedReply, SentRequest};
 use crate::plugin::sandbox::{Evidence, Sandbox};
 use crate::plugin::serving::Version;
+use crate::redact;
 
 /// A golden message: a message, its targets' answers, and the expected outcome. Each is a file `NAME.tests/*.json`.
 #[derive(Clone, Debug, Deserialize)]
@@ -44,7 +47,7 @@ struct GoldenMessage {
     id: Option<String>,
     topic: Option<String>,
     key: Option<String>,
-    payload: Value,
+    payload: ExactJson,
     headers: BTreeMap<String, String>,
     attempt: Option<u32>,
     created_at_ms: u64,
@@ -102,12 +105,17 @@ impl Golden {
 
     /// Plays the message through `version`; the error names the difference from the expected outcome.
     pub(crate) async fn play(&self, sandbox: &Arc<Sandbox>, version: &Version) -> Result<(), String> {
+        // The difference may quote a URL from the manifest, and a relay logs it.
+        self.run(sandbox, version).await.map_err(|difference| redact::text_with_urls(&difference).into_owned())
+    }
+
+    async fn run(&self, sandbox: &Arc<Sandbox>, version: &Version) -> Result<(), String> {
         let script = Arc::new(Script::new(&self.replies, BrokerScript::new(&self.brokers, &self.confirms)));
         let gateway = version.code.setup.gateway.rehearsal(script.clone());
         let claim = self.claim(version.manifest.default_topic(&version.name));
         let control = resumed_at(self.saved.as_ref().map(Saved::bytes));
         let report = version.code.call(sandbox, Arc::new(claim), control, Some(gateway)).await?;
-        self.compare(&report.verdict.outcome, &script.sent())?;
+        self.compare(&report.verdict.outcome, &report.unredacted, &script.sent())?;
         self.expect.published.iter().try_for_each(|expected| Published::compare_all(expected, &report.published))?;
         self.expect.saved.iter().try_for_each(|expected| expected.compare(report.saved.as_deref()))?;
         self.expect
@@ -127,7 +135,7 @@ impl Golden {
             id: MessageId(id.and_then(|id| Uuid::parse_str(&id).ok()).unwrap_or(Uuid::nil())),
             topic: topic.as_deref().unwrap_or(default_topic).into(),
             key,
-            payload: Payload::Bytes(payload.to_string().into_bytes()),
+            payload: Payload::Bytes(payload.normalized().into_bytes()),
             headers: headers.into_iter().collect(),
             created_at_ms,
         };
@@ -143,18 +151,15 @@ impl Golden {
         }
     }
 
-    fn compare(&self, outcome: &Outcome, sent: &[SentRequest]) -> Result<(), String> {
-        let (came, error, after) = match outcome {
-            Outcome::Success => ("success", "", None),
-            Outcome::Retry { error, after } => ("retry", error.as_str(), *after),
-            Outcome::Cancel { error } => ("cancel", error.as_str(), None),
-            Outcome::Fault { error, .. } | Outcome::Refused { error, .. } => ("fault", error.as_str(), None),
-        };
+    fn compare(&self, outcome: &Outcome, unredacted: &Outcome, sent: &[SentRequest]) -> Result<(), String> {
+        let ((came, error, after), (_, unredacted, _)) = (parts(outcome), parts(unredacted));
         let expect = &self.expect;
         if came != expect.outcome {
             return Err(format!("expected {}, came to {came}: {}", expect.outcome, safe_text(error, 500)));
         }
-        if let Some(words) = expect.error.as_ref().filter(|words| !error.contains(*words)) {
+        if let Some(words) =
+            expect.error.as_ref().filter(|words| !error.contains(*words) && !unredacted.contains(*words))
+        {
             return Err(format!("expected {words:?} in the error text {:?}", safe_text(error, 500)));
         }
         let after_ms = after.map(|after| after.as_millis() as u64);
@@ -168,6 +173,16 @@ impl Golden {
         requests.iter().zip(sent).enumerate().try_for_each(|(n, (expected, sent))| {
             expected.compare(sent).map_err(|why| format!("request {}: {why}", n + 1))
         })
+    }
+}
+
+/// Splits an outcome into its name in a test case, its error and its delay.
+fn parts(outcome: &Outcome) -> (&'static str, &str, Option<Duration>) {
+    match outcome {
+        Outcome::Success => ("success", "", None),
+        Outcome::Retry { error, after } => ("retry", error, *after),
+        Outcome::Cancel { error } => ("cancel", error, None),
+        Outcome::Fault { error, .. } | Outcome::Refused { error, .. } => ("fault", error, None),
     }
 }
 

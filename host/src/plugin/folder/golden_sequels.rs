@@ -8,6 +8,7 @@ use outboxd_core::{Checkpoint, Draft, safe_text};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::exact_json::ExactJson;
 use crate::handler::{CallControl, CheckpointError, Checkpoints};
 
 /// A call without an outbox that finds `saved` as its first checkpoint.
@@ -36,16 +37,16 @@ impl Checkpoints for Given {
 
 /// A checkpoint in a golden message. Text stands for itself, anything else for its JSON.
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Saved(Value);
+pub(super) struct Saved(ExactJson);
 
 impl Saved {
     pub(super) fn bytes(&self) -> Vec<u8> {
-        self.0.as_str().map_or_else(|| self.0.to_string(), str::to_owned).into_bytes()
+        self.0.text().into_bytes()
     }
 
     pub(super) fn compare(&self, came: Option<&[u8]>) -> Result<(), String> {
         let came = came.ok_or("expected a checkpoint, came to none")?;
-        if came == self.bytes() || is_json_of(came, &self.0) {
+        if came == self.bytes() || serde_json::to_value(&self.0).is_ok_and(|saved| is_json_of(came, &saved)) {
             return Ok(());
         }
         Err(format!("expected another checkpoint than {}", safe_text(&String::from_utf8_lossy(came), 500)))

@@ -26,6 +26,8 @@ use crate::plugin::egress::Gateway;
 /// The verdict on one call, and the facts that its message's history and the metrics keep.
 pub(crate) struct Report {
     pub(crate) verdict: Verdict,
+    /// The outcome before redaction. Test cases compare with it; it must never be shown.
+    pub(crate) unredacted: Outcome,
     pub(crate) http_status: Option<u16>,
     pub(crate) response_excerpt: Option<String>,
     pub(crate) clues: Option<Box<outboxd_core::Clues>>,
@@ -192,16 +194,18 @@ fn report(
     };
     if let Ended::Failed(error) = &ended {
         code.log_backtrace_once(error);
-        tracing::debug!("a call failed: {}", one_line(error));
+        tracing::debug!("a call failed: {}", state.egress.redactor().redact(&one_line(error)));
     }
     let (http_status, response_excerpt) = state.egress.last_response();
     let mut verdict = judge(ended, &seen, &code.setup.limits);
-    state.egress.strike_out(&mut verdict.outcome);
+    let unredacted = verdict.outcome.clone();
+    state.egress.redact(&mut verdict.outcome);
     Report {
         published: if verdict.outcome == Outcome::Success { sequels.drafts } else { Vec::new() },
         saved: sequels.checkpoint.map(|checkpoint| checkpoint.bytes),
         clues: state.egress.clues(&verdict.outcome),
         verdict,
+        unredacted,
         http_status,
         response_excerpt,
         pause_key: state.pause_key,

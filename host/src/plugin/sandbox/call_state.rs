@@ -19,7 +19,8 @@ use super::output::{CallFacts, GuestOutput};
 use super::sequels::{PublishGrant, Sequels};
 use crate::plugin::egress::{CallEgress, EgressHooks, Gateway, SendIds};
 use crate::plugin::limits::Limits;
-use crate::plugin::secrets::{Redactor, Secrets};
+use crate::plugin::secrets::Secrets;
+use crate::redact::Redactor;
 
 /// The resources that a guest may hold at once, on either side.
 pub(super) const HANDLES_MAX: usize = 4096;

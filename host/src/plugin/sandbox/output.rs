@@ -11,7 +11,7 @@ use wasmtime_wasi::p2::{OutputStream, Pollable, StreamResult};
 
 use super::exception::exception_first;
 use crate::plugin::limits::Limits;
-use crate::plugin::secrets::Redactor;
+use crate::redact::Redactor;
 
 /// A longer line is cut into several.
 const LINE_BYTES_MAX: usize = 4 << 10;
@@ -60,7 +60,7 @@ pub(crate) enum Level {
     Error,
 }
 
-/// Turns a guest's output into log events: bounded, escaped, secrets struck out. Clones share their state.
+/// Turns a guest's output into log events: bounded, escaped and redacted. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct GuestOutput(Arc<Mutex<State>>);
 
@@ -188,7 +188,7 @@ impl State {
                 return;
             }
         }
-        let text = self.redactor.strike_out(&String::from_utf8_lossy(bytes));
+        let text = self.redactor.redact(&String::from_utf8_lossy(bytes));
         let text = safe_text(text.trim_end_matches('\r'), 6 * LINE_BYTES_MAX);
         // Rust adds this advice to every panic. Nobody can follow it here.
         let is_advice = text.starts_with("note: run with `RUST_BACKTRACE=1`");

@@ -1,6 +1,4 @@
-//! The operator's secrets: their values, signatures made with them, and the care that no text shows them.
-
-mod redact;
+//! The operator's secrets: their values, and signatures made with them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,8 +14,6 @@ use hmac::{Hmac, KeyInit, Mac};
 use secrecy::{ExposeSecret, SecretString};
 use sha2::Sha256;
 
-pub(crate) use redact::Redactor;
-
 /// Services hand keys out with and without padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
@@ -32,6 +28,10 @@ pub struct Secrets(Arc<ArcSwap<BTreeMap<String, SecretString>>>);
 impl Secrets {
     pub(crate) fn get(&self, name: &str) -> Option<SecretString> {
         self.0.load().get(name).cloned()
+    }
+
+    pub(crate) fn values(&self) -> Vec<SecretString> {
+        self.0.load().values().cloned().collect()
     }
 
     /// The names, for messages to people.

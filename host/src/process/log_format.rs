@@ -1,0 +1,56 @@
+//! Redacts and escapes every log event, whichever module or library wrote it.
+
+use std::fmt;
+
+use serde_json::Value;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::FormatFields;
+use tracing_subscriber::fmt::format::{DefaultFields, Writer};
+
+use crate::{escape, redact};
+
+/// Formats the fields of the text log as usual, but redacted and on one line.
+pub(super) struct SafeFields;
+
+impl<'writer> FormatFields<'writer> for SafeFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&escape::line(&redact::text(&text)))
+    }
+}
+
+/// Redacts and escapes a line of the JSON log.
+pub(super) fn safe_json(line: &str) -> String {
+    if redact::text(line) == line {
+        return escape::json(line).into_owned();
+    }
+    // Masking the serialized line could swallow a quote, so each string is redacted by itself.
+    let mut event = serde_json::from_str(line).unwrap_or_else(|_| Value::from(line));
+    redact_strings(&mut event);
+    escape::json(&format!("{event}\n")).into_owned()
+}
+
+fn redact_strings(value: &mut Value) {
+    match value {
+        Value::String(text) => *text = redact::text(text).into_owned(),
+        Value::Array(items) => items.iter_mut().for_each(redact_strings),
+        Value::Object(fields) => fields.values_mut().for_each(redact_strings),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redacted_json_line_is_still_json() {
+        let line = "{\"message\":\"\\\"/x?token=a\\\\b\\\" failed\u{9b}\",\"span\":{\"url\":\"amqp://a:canary@b\"}}\n";
+
+        let safe = safe_json(line);
+
+        assert!(!safe.contains("canary") && !safe.contains('\u{9b}') && safe.ends_with("}\n"), "{safe}");
+        assert_eq!(serde_json::from_str::<Value>(&safe).unwrap()["span"]["url"], "amqp://a:[secret]@b");
+    }
+}

@@ -15,6 +15,8 @@ mod churn;
 mod claim;
 /// A server whose clock is not this machine's.
 mod clocks;
+/// The producers' conformance suite, on the Rust client.
+mod conformance;
 /// The connection to a server: URLs, poolers, versions, and the rights of a role.
 mod connecting;
 /// A dedup key lets one message in.

@@ -55,7 +55,13 @@ pub async fn publish_batches(
         }
         DatabaseKind::MySql => {
             check_mysql_url(url).map_err(unusable)?;
-            let connection = MySqlConnectOptions::from_str(url)?.connect().await?;
+            let mut connection = MySqlConnectOptions::from_str(url)?.connect().await?;
+            // An administrator's account could write to a replica, where no relay would deliver the messages.
+            let is_read_only = sqlx::query_scalar("select concat(@@read_only) not in ('0', 'OFF')");
+            if is_read_only.fetch_one(&mut connection).await? {
+                let error = "the server is read-only; the database URL must lead to the primary";
+                return Err(sqlx::Error::InvalidArgument(error.into()).into());
+            }
             in_transaction(connection, "start transaction", &outbox, next, told).await
         }
         DatabaseKind::Sqlite => {

@@ -93,6 +93,7 @@ pub(super) async fn install(
         };
         if let Some(error) = &refusal
             && before == Condition::Outdated
+            && !is_mariadb
         {
             // While the old procedure exists, so do its grants.
             if revision(session, table, &name).await?.is_none_or(|found| found >= procedure.revision) {

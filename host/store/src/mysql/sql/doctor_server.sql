@@ -1,6 +1,7 @@
 -- The server's settings that the promises depend on, and the time.
 select
-    concat(@@read_only) not in ('0', 'OFF') or @@innodb_read_only as read_only,
+    concat(@@read_only) not in ('0', 'OFF') or @@innodb_read_only
+        /*!80000 or @@transaction_read_only */ /*M!110100 or @@transaction_read_only */ as read_only,
     @@innodb_flush_log_at_trx_commit in (1, 3) as flushes,
     @@log_bin and @@sync_binlog <> 1 as binlog_lags,
     @@log_bin and @@binlog_format = 'STATEMENT' as logs_statements,

@@ -56,7 +56,7 @@ impl Link {
     pub(super) async fn connection(&self) -> Result<Arc<dyn Connection>, SendError> {
         let mut changes = self.state.subscribe();
         match self.state() {
-            State::Up(connection) if !connection.is_lost() => return Ok(connection),
+            State::Up(connection) if !connection.is_lost() && !connection.needs_renewal() => return Ok(connection),
             State::Up(_) | State::Down(_) => self.hurry.notify_one(),
             State::Connecting => {}
         }
@@ -81,21 +81,26 @@ impl Link {
     pub(super) async fn keep(self: Arc<Self>, name: String) {
         let mut outage = Outage::new(format!("reaching broker {name:?}"));
         let up = metrics::gauge!("outboxd_broker_up", "broker" => name);
+        let mut interrupted: Option<Arc<dyn Connection>> = None;
         loop {
             up.set(0.0);
-            let route = self.route.clone();
-            match apart(async move { connect(&route).await }).await {
+            interrupted = interrupted.filter(|connection| connection.can_resume());
+            match apart(open(self.route.clone(), interrupted.clone())).await {
                 Ok(connection) => {
                     outage.over();
                     up.set(1.0);
                     self.state.send_replace(State::Up(connection.clone()));
-                    if let Err(error) = apart(self.clone().watch(connection)).await {
+                    let ended = apart(self.clone().watch(connection.clone())).await;
+                    interrupted = matches!(ended, Err(SendError::Unavailable(_))).then_some(connection);
+                    if let Err(error) = ended {
                         outage.note(&error);
                     }
                     self.state.send_replace(State::Connecting);
                 }
                 Err(error) => {
                     let pause = outage.note(&error);
+                    // A client that was denied must not keep connecting by itself.
+                    interrupted = interrupted.filter(|_| !matches!(error, SendError::Denied(_)));
                     self.state.send_replace(State::Down(error));
                     self.wait(pause, pause * IDLE_FACTOR).await;
                 }
@@ -106,19 +111,28 @@ impl Link {
     /// Returns when the connection must be replaced.
     async fn watch(self: Arc<Self>, connection: Arc<dyn Connection>) -> Result<(), SendError> {
         self.failures.store(0, Ordering::Relaxed);
-        while self.failures.load(Ordering::Relaxed) < FAILURES_MAX {
+        loop {
             self.wait(CHECK_PAUSE, CHECK_INTERVAL).await;
             if connection.is_lost() {
                 return Err(SendError::Unavailable("the connection was lost".into()));
             }
             Route::in_time(connection.check()).await?;
+            if connection.needs_renewal() || self.failures.load(Ordering::Relaxed) >= FAILURES_MAX {
+                return Ok(());
+            }
         }
-        Ok(())
     }
 
     async fn wait(&self, at_least: Duration, at_most: Duration) {
         sleep(at_least).await;
         timeout(at_most - at_least, self.hurry.notified()).await.ok();
+    }
+}
+
+async fn open(route: Route, interrupted: Option<Arc<dyn Connection>>) -> Result<Arc<dyn Connection>, SendError> {
+    match interrupted {
+        Some(connection) => connection.resume().await.map(|()| connection),
+        None => connect(&route).await,
     }
 }
 

@@ -6,7 +6,7 @@
 //! broker.rs            sends one message, and counts its result
 //! link.rs              keeps one connection open: connects, checks it, and connects again
 //! route.rs, tls.rs     the way to a broker's servers, past the guard for private networks
-//! clients/             one file for each protocol, behind the trait of connection.rs and a build feature
+//! clients/             one module for each protocol, behind the trait of connection.rs and a build feature
 //! ```
 //!
 //! Absent on purpose: grants, which `plugin/egress` checks, and retries, which are the relay's.

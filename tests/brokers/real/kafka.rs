@@ -1,15 +1,20 @@
 use std::collections::BTreeSet;
 use std::net::TcpListener;
+use std::sync::Arc;
+use std::time::Duration;
 
 use outboxd::brokers::Protocol::Kafka;
+use outboxd::brokers::{Login, TlsFiles, connect};
+use outboxd_test_support::proxy::Fashion;
 use outboxd_test_support::tools::tool;
-use rdkafka::types::RDKafkaApiKey::Produce;
+use rdkafka::types::RDKafkaApiKey::{InitProducerId, Produce};
 use rdkafka::types::RDKafkaRespErr::*;
 
 use super::{each, logins};
+use crate::servers::daemon::certificate;
 use crate::servers::mock::{Mock, PARTITIONS};
 use crate::servers::programs::PASSWORD;
-use crate::servers::{Peer, Server};
+use crate::servers::{Peer, Server, message, route};
 use crate::shop::{MANIFEST, numbered};
 use crate::stage::Stage;
 
@@ -98,6 +103,94 @@ fn a_producer_that_is_fenced_or_out_of_step_is_replaced() {
 
         relay.wait_for_log("works again");
         assert!(peer.ids(&topic).contains(&id));
+    }
+}
+
+/// Kafka rejects a late write only if the newer records have its producer ID.
+#[test]
+fn the_producer_keeps_its_id_through_a_timeout_and_an_outage() {
+    let Some(peer) = Peer::start(Kafka) else { return };
+    let (topic, proxy) = (peer.destination(), peer.proxy());
+    let stage = Stage::sending_to(&peer.url_at(proxy.port()), "timeout = \"2s\"");
+    let relay = stage.relay();
+    stage.deliver(&topic);
+    peer.mock().cluster().request_errors(InitProducerId, &[RD_KAFKA_RESP_ERR_CLUSTER_AUTHORIZATION_FAILED; 1000]);
+
+    proxy.behave(Fashion::Blackhole);
+    let id = stage.publish(&topic, "{}");
+    stage.wait_for_retry(&id, &["unavailable"]);
+    proxy.behave(Fashion::Forward);
+
+    stage.wait_until(&id, "delivered");
+    relay.wait_for_log("works again");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rejected_record_is_not_delivered_by_the_success_of_the_next() {
+    let Some(peer) = Peer::start(Kafka) else { return };
+    let (cluster, mut route) = (peer.mock().cluster(), route(&peer.url()));
+    route.options.timeout = Duration::from_secs(120);
+    cluster.create_topic("orders", 1, 1).unwrap();
+    let connection = connect(&route).await.unwrap();
+    connection.send(&message("orders", "first")).await.unwrap();
+    // Both batches are in flight at once. Like a new partition, the mock accepts the second without the first.
+    cluster.broker_round_trip_time(1, Duration::from_millis(800)).unwrap();
+    cluster.request_errors(Produce, &[RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS]);
+    let (rejected, next) = (message("orders", "rejected"), message("orders", "next"));
+
+    let results = tokio::join!(connection.send(&rejected), async {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        connection.send(&next).await
+    });
+
+    cluster.broker_round_trip_time(1, Duration::ZERO).unwrap();
+    let stored = peer.ids("orders");
+    assert_eq!((results.0.is_ok(), results.1.is_ok()), (stored.contains(&rejected.id), stored.contains(&next.id)));
+}
+
+#[test]
+fn a_lack_of_replicas_is_not_logged_as_a_lost_connection() {
+    let Some(peer) = Peer::start(Kafka) else { return };
+    let (stage, topic) = (Stage::sending_to(&peer.url(), "timeout = \"2s\""), peer.destination());
+    peer.mock().cluster().request_errors(Produce, &[RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS; 1000]);
+    let (relay, id) = (stage.relay(), stage.publish(&topic, "{}"));
+
+    stage.wait_for_retry(&id, &["unknown", "min.insync.replicas"]);
+    peer.mock().cluster().clear_request_errors(Produce);
+
+    stage.wait_until(&id, "delivered");
+    assert!(!relay.log().contains("the connection was lost"), "{}", relay.log());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_message_creates_a_topic() {
+    let Some(peer) = Peer::start(Kafka) else { return };
+    let mut route = route(&peer.url());
+    route.options.timeout = Duration::from_secs(120);
+    let connection = connect(&route).await.unwrap();
+    connection.send(&message("orders", 1)).await.unwrap();
+    assert!(peer.mock().has_topic("orders"));
+
+    peer.mock().delete_topic("orders");
+    connection.check().await.unwrap();
+
+    assert!(!peer.mock().has_topic("orders"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_password_replaces_the_producer_if_kafka_accepts_it() {
+    let Some(peer) = Peer::start(Kafka) else { return };
+    let (_front, url) = logins::secured(&peer, "good.pem");
+    let (mut route, identity) = (route(&url), (certificate("good.pem"), certificate("loopback.key")));
+    route.options.tls = Some(TlsFiles { ca: Some(certificate("ca.pem")), identity: Some(identity) });
+    let connection = connect(&route).await.unwrap();
+
+    for (suffix, is_replaced) in [("", false), ("-wrong", false), ("-rotated", true)] {
+        let password = Some(format!("{PASSWORD}{suffix}").into());
+        route.options.login.store(Arc::new(Login { user: Some("shop".into()), password, ..Login::default() }));
+        connection.check().await.unwrap();
+
+        assert_eq!(connection.needs_renewal(), is_replaced, "{suffix}");
     }
 }
 

@@ -1,6 +1,7 @@
 """A port with mutual TLS before a broker: front.py PORT BROKER_PORT CERTIFICATE [USER PASSWORD].
 
 With a user it asks for Kafka's SASL too, which the mock cluster lacks: PLAIN (RFC 4616) and SCRAM (RFC 5802).
+PLAIN also accepts the password with the suffix "-rotated".
 """
 
 import asyncio
@@ -57,7 +58,7 @@ async def log_in(client: End, broker: End, user: str, password: str) -> bool:
     mechanism = await client.request()
     client.answer(struct.pack(">hi", 0, 1) + mechanism)
     if mechanism.endswith(b"PLAIN"):
-        return client.verdict(await client.token() == f"\0{user}\0{password}")
+        return client.verdict(await client.token() in (f"\0{user}\0{password}", f"\0{user}\0{password}-rotated"))
     return await scram(client, f"sha{mechanism[-3:].decode()}", user, password)
 
 

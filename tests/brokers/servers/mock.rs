@@ -1,9 +1,10 @@
 //! librdkafka's mock of a Kafka cluster, in this process.
 
 use std::ffi::CString;
+use std::time::Duration;
 
 use rdkafka::ClientConfig;
-use rdkafka::bindings::{rd_kafka_handle_mock_cluster, rd_kafka_mock_broker_set_host_port};
+use rdkafka::bindings::{rd_kafka_handle_mock_cluster, rd_kafka_mock_broker_set_host_port, rd_kafka_mock_topic_delete};
 use rdkafka::mocking::MockCluster;
 use rdkafka::producer::{BaseProducer, DefaultProducerContext, Producer as _};
 
@@ -25,6 +26,19 @@ impl Mock {
     pub fn port(&self) -> u16 {
         let servers = self.cluster().bootstrap_servers();
         servers.split([':', ',']).nth(1).and_then(|port| port.parse().ok()).expect("a port")
+    }
+
+    #[allow(unsafe_code, reason = "rdkafka does not wrap it; the cluster lives as long as its client")]
+    pub fn delete_topic(&self, topic: &str) {
+        let topic = CString::new(topic).expect("a name");
+        unsafe {
+            rd_kafka_mock_topic_delete(rd_kafka_handle_mock_cluster(self.0.client().native_ptr()), topic.as_ptr());
+        }
+    }
+
+    pub fn has_topic(&self, topic: &str) -> bool {
+        let metadata = self.0.client().fetch_metadata(None, Duration::from_secs(60)).expect("metadata");
+        metadata.topics().iter().any(|known| known.name() == topic)
     }
 
     /// Makes the cluster name another address for one of its servers, which are counted from 1.

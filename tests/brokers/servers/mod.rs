@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 
 use daemon::Daemon;
 use mock::{Mock, PARTITIONS};
-use outboxd::brokers::Protocol;
+use outboxd::brokers::{BrokerOptions, Outgoing, Protocol, Route};
 use outboxd_test_support::proxy::Proxy;
 use outboxd_test_support::repository;
 use outboxd_test_support::tools::tool;
@@ -43,6 +43,15 @@ pub struct Stored {
     pub body: Option<String>,
     /// The facts that only this protocol has.
     pub more: Value,
+}
+
+/// The way to a broker for tests without a relay.
+pub fn route(url: &str) -> Route {
+    Route { options: BrokerOptions::from_url(url).expect("a URL"), guard: Arc::new(|_| Ok(())) }
+}
+
+pub fn message(destination: &str, id: impl ToString) -> Outgoing {
+    Outgoing { destination: destination.into(), id: id.to_string(), ..Outgoing::default() }
 }
 
 impl Peer {

@@ -1,0 +1,58 @@
+//! Asks a cluster with `auto.create.topics.enable` for the topic of a message.
+//!
+//! A client that may create topics does so whenever it refreshes its metadata, for each topic that it has ever used, and
+//! would bring back deleted ones. Only a short-lived client has that permission.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use rdkafka::ClientConfig;
+use tokio::sync::OnceCell;
+use tokio::time::{sleep, timeout};
+
+use super::producer::Producer;
+use crate::brokers::message::SendError;
+
+/// Messages for one topic share a request and its result for this long.
+const SHARED_FOR: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+pub(super) struct TopicRequests(Mutex<HashMap<String, Arc<Request>>>);
+
+struct Request {
+    started: Instant,
+    exists: OnceCell<bool>,
+}
+
+impl TopicRequests {
+    /// Asks for `topic`, and returns whether `producer` sees it `within` this time.
+    pub(super) async fn create(
+        &self,
+        topic: &str,
+        producer: &Producer,
+        config: &ClientConfig,
+        within: Duration,
+    ) -> bool {
+        let request = {
+            let mut requests = self.0.lock();
+            requests.retain(|_, request| request.started.elapsed() < SHARED_FOR);
+            let new = || Arc::new(Request { started: Instant::now(), exists: OnceCell::new() });
+            requests.entry(topic.into()).or_insert_with(new).clone()
+        };
+        let create = || async { matches!(timeout(within, create(topic, producer, config)).await, Ok(Ok(()))) };
+        *request.exists.get_or_init(create).await
+    }
+}
+
+async fn create(topic: &str, producer: &Producer, config: &ClientConfig) -> Result<(), SendError> {
+    let mut config = config.clone();
+    config.set("allow.auto.create.topics", "true").set("enable.idempotence", "false");
+    Producer::new(&config)?.metadata(Some(topic.into())).await?;
+    while producer.metadata(Some(topic.into())).await?.topics().iter().all(|topic| topic.partitions().is_empty()) {
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}

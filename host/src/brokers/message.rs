@@ -8,6 +8,8 @@ use super::options::Protocol;
 /// The longest destination, id and header name. Bytes; AMQP has no room for more.
 const NAME_BYTES_MAX: usize = 255;
 const KAFKA_TOPIC_BYTES_MAX: usize = 249;
+/// The header by which JetStream detects a duplicate.
+pub(super) const NATS_ID: &str = "Nats-Msg-Id";
 const HEADERS_MAX: usize = 100;
 /// The key and all headers together. Bytes. RabbitMQ closes the whole connection if they do not fit into one frame.
 const HEADER_BYTES_MAX: usize = 60 << 10;
@@ -109,7 +111,7 @@ impl Outgoing {
         let (id, key) = match protocol {
             Protocol::Kafka => (Some("outboxd-id"), None),
             Protocol::Amqp => (None, Some("outboxd-key")),
-            Protocol::Nats => (Some("Nats-Msg-Id"), Some("outboxd-key")),
+            Protocol::Nats => (Some(NATS_ID), Some("outboxd-key")),
             Protocol::Redis => (Some("id"), Some("key")),
         };
         let is_reserved = move |name: &str| match protocol {

@@ -1,7 +1,8 @@
 use outboxd::brokers::Protocol::Nats;
+use outboxd::brokers::{Outgoing, connect};
 
 use super::each;
-use crate::servers::{Peer, programs};
+use crate::servers::{Peer, Server, message, programs, route};
 use crate::stage::Stage;
 
 super::as_every_broker!(Nats);
@@ -16,6 +17,37 @@ fn a_message_waits_for_its_stream() {
 fn a_message_that_is_too_large_dies_alone() {
     let Some(peer) = Peer::start(Nats) else { return };
     each::a_message_that_is_too_large_dies_alone(&peer, "", "exceeds maximum");
+}
+
+#[tokio::test]
+async fn a_duplicate_is_dropped_although_other_headers_mention_the_ids_name() {
+    let Some(peer) = Peer::start(Nats) else { return };
+    let (stream, connection) = (peer.destination(), connect(&route(&peer.url())).await.unwrap());
+    let headers = [("Nats-Msg-Id", "own"), ("X-Nats-Msg-Id", "1"), ("note", "see Nats-Msg-Id")];
+    let headers = Vec::from(headers.map(|(name, value)| (name.to_owned(), value.to_owned())));
+
+    for id in (0..20).chain(0..20) {
+        let message = Outgoing { headers: headers.clone(), key: Some("Nats-Msg-Id".into()), ..message(&stream, id) };
+        connection.send(&message).await.unwrap();
+    }
+
+    let stored = peer.read(&stream);
+    assert_eq!(stored.len(), 20);
+    assert_eq!([&stored[0].headers["header-Nats-Msg-Id"], &stored[0].headers["note"]], ["own", "see Nats-Msg-Id"]);
+}
+
+#[tokio::test]
+async fn a_missing_permission_for_replies_is_named_at_each_send() {
+    let Some(server) = programs::nats(&programs::nats_users().replace("_INBOX.>", "elsewhere.>")) else { return };
+    let Some(peer) = Peer::of(Nats, Server::Other(server)) else { return };
+    let (stream, connection) = (peer.destination(), connect(&route(&peer.url())).await.unwrap());
+
+    for id in 0..2 {
+        let error = connection.send(&message(&stream, id)).await.unwrap_err();
+
+        assert!(error.kind() == "denied" && error.to_string().contains("_INBOX"), "{error}");
+    }
+    assert!(connection.needs_renewal());
 }
 
 #[test]

@@ -1,0 +1,99 @@
+//! The meaning of JetStream's replies. Pure.
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::brokers::message::SendError;
+
+/// JetStream's codes for a message, and for headers, above the stream's limit.
+const TOO_LARGE: [u32; 2] = [10054, 10097];
+/// JetStream's code for a duplicate of a message that is still being replicated.
+const IN_PROCESS: u32 = 10158;
+/// JetStream's codes for a server, and for an account, in which it is not enabled.
+const NOT_ENABLED: [u64; 2] = [10076, 10039];
+
+/// A duplicate is acknowledged with the sequence number of the first copy.
+#[derive(Deserialize)]
+struct Ack {
+    #[serde(default)]
+    stream: String,
+    seq: Option<u64>,
+    error: Option<Rejection>,
+}
+
+#[derive(Deserialize)]
+struct Rejection {
+    #[serde(default)]
+    err_code: u32,
+    description: String,
+}
+
+/// Succeeds only if the reply names a stream and the message's place in it.
+pub(super) fn judge(subject: &str, reply: &[u8]) -> Result<(), SendError> {
+    match serde_json::from_slice(reply) {
+        Ok(Ack { error: Some(Rejection { err_code, description }), .. }) => Err(match err_code {
+            code if TOO_LARGE.contains(&code) => SendError::Refused(description),
+            IN_PROCESS => SendError::Unknown(description),
+            _ => SendError::Unavailable(description),
+        }),
+        Ok(Ack { stream, seq: Some(1..), .. }) if !stream.is_empty() => Ok(()),
+        // Clusters of NATS 2.10.14 to 2.10.29 remember an ID before they store its message, and also if they reject it.
+        Ok(Ack { stream, seq: Some(0), .. }) if !stream.is_empty() => Err(SendError::Unknown(format!(
+            "stream {stream:?} knows the ID but has not stored the message; if it rejected an earlier attempt, it accepts \
+             the message again after its duplicate_window"
+        ))),
+        _ => Err(SendError::Unknown(format!("a subscriber of {subject:?} answered, and not a stream"))),
+    }
+}
+
+/// The error for a subject that nobody listens to, given the list of its streams. `names` is empty if none came.
+pub(super) fn explain_silence(subject: &str, names: &[u8]) -> SendError {
+    let names: Value = serde_json::from_slice(names).unwrap_or_default();
+    let is_disabled = names["error"]["err_code"].as_u64().is_some_and(|code| NOT_ENABLED.contains(&code));
+    match names["streams"][0].as_str() {
+        Some(stream) => SendError::Unavailable(format!("stream {stream:?} has no leader")),
+        None if is_disabled || (names["error"].is_null() && names["total"] == 0) => no_stream(subject),
+        None => SendError::Unavailable(format!("JetStream has no leader, and no stream responds to {subject:?}")),
+    }
+}
+
+pub(super) fn no_stream(subject: &str) -> SendError {
+    SendError::Denied(format!("no stream takes subject {subject:?}; add it to a stream of JetStream"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_election_is_not_called_a_missing_stream() {
+        for (names, expected) in [
+            (r#"{"total":1,"streams":["S"]}"#, "unavailable"),
+            (r#"{"total":0,"streams":null,"error":{"err_code":10008}}"#, "unavailable"),
+            ("", "unavailable"),
+            (r#"{"total":0,"streams":null}"#, "denied"),
+            (r#"{"total":0,"streams":null,"error":{"err_code":10039}}"#, "denied"),
+        ] {
+            assert_eq!(explain_silence("orders", names.as_bytes()).kind(), expected, "{names}");
+        }
+    }
+
+    #[test]
+    fn only_a_place_in_a_stream_is_an_acknowledgement() {
+        for (reply, expected) in [
+            (r#"{"stream":"S","seq":7}"#, None),
+            (r#"{"stream":"S","domain":"hub","seq":7,"duplicate":true}"#, None),
+            (r#"{"stream":"S","seq":0,"duplicate":true}"#, Some("unknown")),
+            (r#"{"stream":"S","seq":0,"error":{"err_code":10158,"description":"in process"}}"#, Some("unknown")),
+            (r#"{"stream":"S","seq":7,"error":{"err_code":10077,"description":"full"}}"#, Some("unavailable")),
+            (r#"{"stream":"S","seq":0,"error":{"err_code":10054,"description":"large"}}"#, Some("refused")),
+            (r#"{"stream":"S","seq":7,"error":"no"}"#, Some("unknown")),
+            (r#"{"stream":"","seq":7}"#, Some("unknown")),
+            (r#"{"stream":"S"}"#, Some("unknown")),
+            ("+OK", Some("unknown")),
+            ("", Some("unknown")),
+        ] {
+            assert_eq!(judge("orders", reply.as_bytes()).err().map(|error| error.kind()), expected, "{reply}");
+        }
+    }
+}

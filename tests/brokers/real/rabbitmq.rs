@@ -1,12 +1,10 @@
-use std::sync::Arc;
-
 use futures::future::join_all;
 use outboxd::brokers::Protocol::Amqp;
-use outboxd::brokers::{BrokerOptions, Outgoing, Route, connect};
+use outboxd::brokers::{Brokers, Outgoing, SendError, connect};
 use serde_json::json;
 
 use super::each;
-use crate::servers::Peer;
+use crate::servers::{Peer, message, route};
 use crate::stage::Stage;
 
 super::as_every_broker!(Amqp);
@@ -41,11 +39,9 @@ fn a_message_passes_an_exchange_as_persistent_and_no_header_routes_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_gets_its_own_answer_among_unroutable_ones_and_missing_exchanges() {
     let Some(peer) = Peer::shared(Amqp) else { return };
-    let route = Route { options: BrokerOptions::from_url(&peer.url()).unwrap(), guard: Arc::new(|_| Ok(())) };
     let destinations = [peer.destination(), "no-queue".into(), "orders-no-exchange/key".into()];
-    let message =
-        |n: usize| Outgoing { destination: destinations[n % 3].clone(), id: n.to_string(), ..Outgoing::default() };
-    let (connection, messages) = (connect(&route).await.unwrap(), Vec::from_iter((0..600).map(message)));
+    let messages = Vec::from_iter((0..600).map(|n| message(&destinations[n % 3], n)));
+    let connection = connect(&route(&peer.url())).await.unwrap();
 
     let answers = join_all(messages.iter().map(|message| connection.send(message))).await;
 
@@ -53,4 +49,33 @@ async fn a_message_gets_its_own_answer_among_unroutable_ones_and_missing_exchang
         assert_eq!(answer.as_ref().err().map(|error| error.kind()), (n % 3 > 0).then_some("denied"), "{n}: {answer:?}");
     }
     assert_eq!(peer.read(&destinations[0]).len(), 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_missing_exchange_does_not_use_up_the_channels() {
+    let Some(peer) = Peer::shared(Amqp) else { return };
+    let (queue, brokers) = (peer.destination(), Brokers::new([("events".into(), route(&peer.url()))]));
+    let (broker, astray) = (brokers.get("events").unwrap(), message("orders-no-exchange/key", 0));
+
+    // The server allows 600 channel numbers.
+    for _ in 0..14 {
+        let results = join_all((0..50).map(|_| broker.send(&astray))).await;
+        assert!(results.iter().all(|result| matches!(result, Err(SendError::Denied(_)))), "{results:?}");
+    }
+
+    broker.send(&message(&queue, 1)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn headers_of_one_name_all_arrive() {
+    let Some(peer) = Peer::shared(Amqp) else { return };
+    let (queue, connection) = (peer.destination(), connect(&route(&peer.url())).await.unwrap());
+    let headers = [("CC", "1"), ("Content-Type", "a/2"), ("content-type", "a/3"), ("header-CC", "4")];
+    let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+
+    connection.send(&Outgoing { headers, ..message(&queue, 1) }).await.unwrap();
+
+    let stored = peer.read(&queue).remove(0);
+    assert_eq!(json!(stored.headers), json!({"header-header-CC": "1", "Content-Type": "a/2", "header-CC": "4"}));
+    assert_eq!(stored.more["content_type"], "a/3");
 }

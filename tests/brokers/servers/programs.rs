@@ -36,7 +36,7 @@ pub fn rabbitmq() -> Option<RabbitMq> {
         ],
     });
     let settings = "listeners.tcp.1 = 127.0.0.1:{port}\nload_definitions = {folder}/definitions.json\n\
-        max_message_size = 100000\ndisk_free_limit.absolute = 1MB\n";
+        max_message_size = 100000\nchannel_max = 600\ndisk_free_limit.absolute = 1MB\n";
     let erlang = "+sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}";
     let server = Daemon::new(program, "")
         .file("definitions.json", &definitions.to_string())

@@ -5,6 +5,7 @@
 //! or right closes the channel, and so hurts one message only.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
@@ -33,12 +34,23 @@ pub(super) struct RabbitMq {
     connection: lapin::Connection,
     idle: Mutex<Vec<Channel>>,
     channels: Semaphore,
+    /// lapin counts channel numbers up, starts again after the last, and cannot reuse one that the server has closed.
+    /// The connection is therefore renewed once `opened` exceeds `opened_max`, which leaves numbers for sends in flight.
+    opened: AtomicUsize,
+    opened_max: usize,
 }
 
 pub(super) async fn connect(route: &Route) -> Result<RabbitMq, SendError> {
     let connection = route.first(|server, address| open(route, server, address)).await?;
-    let channels = Semaphore::new(connection.configuration().channel_max().clamp(1, CHANNELS_MAX).into());
-    Ok(RabbitMq { connection, idle: Mutex::default(), channels })
+    let numbers = connection.configuration().channel_max();
+    let in_flight = (numbers / 2).clamp(1, CHANNELS_MAX);
+    Ok(RabbitMq {
+        connection,
+        idle: Mutex::default(),
+        channels: Semaphore::new(in_flight.into()),
+        opened: AtomicUsize::new(0),
+        opened_max: numbers.saturating_sub(in_flight).max(in_flight).into(),
+    })
 }
 
 async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<lapin::Connection, SendError> {
@@ -74,6 +86,7 @@ impl RabbitMq {
         if let Some(channel) = self.idle.lock().pop().filter(|channel| channel.status().connected()) {
             return Ok(channel);
         }
+        self.opened.fetch_add(1, Ordering::Relaxed);
         let channel = self.connection.create_channel().await?;
         channel.confirm_select(ConfirmSelectOptions::default()).await?;
         Ok(channel)
@@ -115,17 +128,25 @@ impl Connection for RabbitMq {
     fn is_lost(&self) -> bool {
         !self.connection.status().connected()
     }
+
+    fn needs_renewal(&self) -> bool {
+        self.opened.load(Ordering::Relaxed) > self.opened_max
+    }
 }
 
 fn properties(message: &Outgoing) -> Result<BasicProperties, SendError> {
     let mut properties = BasicProperties::default().with_delivery_mode(PERSISTENT).with_message_id(short(&message.id)?);
     let mut headers = FieldTable::default();
-    for (name, value) in message.wire_headers(Protocol::Amqp) {
-        if name.eq_ignore_ascii_case("content-type") {
+    // A table has one value for each name. The last header keeps its name, and earlier ones get a prefix.
+    for (mut name, value) in Vec::from_iter(message.wire_headers(Protocol::Amqp)).into_iter().rev() {
+        if name.eq_ignore_ascii_case("content-type") && properties.content_type().is_none() {
             properties = properties.with_content_type(short(value)?);
-        } else {
-            headers.insert(short(&name)?, AMQPValue::LongString(value.into()));
+            continue;
         }
+        while headers.contains_key(&name) {
+            name = format!("header-{name}").into();
+        }
+        headers.insert(short(&name)?, AMQPValue::LongString(value.into()));
     }
     Ok(properties.with_headers(headers))
 }

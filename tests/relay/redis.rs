@@ -1,6 +1,6 @@
 //! The plugin `redis` with a real Redis server.
 
-use std::io;
+use std::io::{self, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -137,7 +137,7 @@ fn what_redis_says_stands_in_the_error() {
 #[test]
 fn a_password_is_told_to_a_server_that_asks_for_one() {
     let Some(redis) = Redis::start() else { return };
-    let user = "outboxd on >tell-me ~events.* ~{events.*}:outboxd:* +eval +set +del +xadd";
+    let user = "outboxd on >tell-me ~events.* ~{events.*}:outboxd:* +eval +set +xadd";
     redis.ask(&[&["ACL", "SETUSER"], user.split(' ').collect::<Vec<_>>().as_slice()].concat());
     let delivers = |password: &str| {
         let stage = stage_for(&redis, &format!("user = \"outboxd\"\npassword = \"{password}\""));
@@ -152,6 +152,54 @@ fn a_password_is_told_to_a_server_that_asks_for_one() {
     let error = refused["last_error"].as_str().expect("an error");
     assert!(error.starts_with("Redis does not let outboxd in: WRONGPASS"), "{error}");
     assert_eq!(redis.ask(&["XLEN", "events.order"]), "1");
+}
+
+/// Delivers one message, and returns what `plugin invoke` prints.
+fn invoke(stage: &Stage) -> String {
+    stage.outboxd(&["plugin", "invoke", "plugins/redis.wasm", "--topic", "events.order", "--payload", "{}"]).stdout
+}
+
+#[test]
+fn a_rejected_entry_is_not_remembered_as_added() {
+    let Some(redis) = Redis::start() else { return };
+    redis.ask(&["ACL", "SETUSER", "outboxd", "on", ">tell-me", "~*", "+eval", "+set", "+xadd"]);
+    redis.ask(&["SET", "events.order", "no stream"]);
+
+    let said = invoke(&stage_for(&redis, "user = \"outboxd\"\npassword = \"tell-me\""));
+
+    assert!(said.contains("retry: Redis answered: WRONGTYPE"), "{said}");
+    assert_eq!(redis.ask(&["DBSIZE"]), "1");
+}
+
+#[test]
+fn a_writable_replica_and_a_length_of_zero_take_no_entry() {
+    let (Some(redis), nobody) = (Redis::start(), TcpListener::bind("127.0.0.1:0").expect("a port")) else { return };
+
+    let trimmed = invoke(&stage_for(&redis, "length = \"0\""));
+    redis.ask(&["CONFIG", "SET", "replica-read-only", "no"]);
+    redis.ask(&["REPLICAOF", "127.0.0.1", &nobody.local_addr().expect("its address").port().to_string()]);
+    let replica = invoke(&stage_for(&redis, ""));
+
+    assert!(trimmed.contains("retry: setting `length` is"), "{trimmed}");
+    assert!(replica.contains("is a replica"), "{replica}");
+    assert_eq!(redis.ask(&["DBSIZE"]), "0");
+}
+
+#[test]
+fn a_reply_that_is_no_entry_is_no_delivery() {
+    for reply in ["+OK\r\n", "+QUEUED\r\n", "$-1\r\n"] {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let stage = stage_at(&listener.local_addr().expect("its address").to_string(), "");
+        thread::spawn(move || {
+            let (mut client, _) = listener.accept()?;
+            client.write_all(reply.repeat(2).as_bytes())?;
+            io::copy(&mut client, &mut io::sink())
+        });
+
+        let said = invoke(&stage);
+
+        assert!(said.contains("retry: ") && said.contains("not the ID of an entry"), "{said}");
+    }
 }
 
 /// Forwards new connections to the current primary. Open connections stay with the old one.

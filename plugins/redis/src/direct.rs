@@ -10,13 +10,16 @@ use crate::cluster::{Redirect, memory_key, tagged_memory_key};
 use crate::fields;
 use crate::resp::{Connection, Reply};
 
-/// Adds a message in one round trip, and adds nothing while its id is remembered. A script is not rolled back, so the id of a message
-/// that was not added is forgotten again.
+/// Adds an entry unless its id is remembered. A script is not rolled back, so the id is written last: an id without its entry would
+/// lose the message. Setting it with `XX` first finds it, and a missing privilege too.
 const ADD_ONCE: &str = "\
-if not redis.call('set', KEYS[2], '', 'NX', 'EX', ARGV[1]) then return '' end
-local added = redis.pcall('xadd', KEYS[1], 'MAXLEN', '~', ARGV[2], '*', unpack(ARGV, 3))
-if added.err then redis.call('del', KEYS[2]) end
-return added";
+if redis.call('set', KEYS[2], '', 'XX', 'KEEPTTL') then return 'duplicate' end
+local entry = redis.call('xadd', KEYS[1], 'MAXLEN', '~', ARGV[2], '*', unpack(ARGV, 3))
+redis.call('set', KEYS[2], '', 'EX', ARGV[1])
+return entry";
+
+/// The largest `length` and `remember_seconds`. Redis rejects an expiry whose milliseconds do not fit into 64 bits.
+const COUNT_MAX: u64 = 1_000_000_000_000_000;
 
 /// How often one message is sent on from node to node of a cluster that is being rearranged.
 const REDIRECTS_MAX: usize = 5;
@@ -32,6 +35,7 @@ thread_local! {
 }
 
 pub fn deliver(message: &Message, stream: String, addresses: &str) -> Result<(), Failure> {
+    let limits = [count("remember_seconds", "86400")?, count("length", "1000000")?];
     let mut nodes: Vec<String> = addresses.split_whitespace().map(str::to_owned).collect();
     // A node that never answers takes all of an attempt: the next one begins with its neighbour.
     let first = (message.attempt.saturating_sub(1) as usize).checked_rem(nodes.len()).unwrap_or(0);
@@ -41,10 +45,16 @@ pub fn deliver(message: &Message, stream: String, addresses: &str) -> Result<(),
     let mut node = Redirect { address: nodes.next().ok_or_else(|| wrong_address(addresses))?, once: false };
     let mut memory = memory_key(&stream, &message.id);
     for _ in 0..=REDIRECTS_MAX {
-        let error = match ask(&node, &add(message, &stream, &memory)) {
-            Ok(Reply::Text(_)) => {
+        let error = match ask(&node, &add(message, &stream, &memory, &limits)) {
+            Ok(reply) if is_stored(&reply) => {
                 remember(stream, node);
                 return Ok(());
+            }
+            Ok(Reply::Text(text)) => {
+                return Err(retry(
+                    format!("{} replied {text:.100}, which is not the ID of an entry", node.address),
+                    None,
+                ));
             }
             Ok(Reply::Error(error)) => error,
             Err(failure) => {
@@ -66,12 +76,26 @@ pub fn deliver(message: &Message, stream: String, addresses: &str) -> Result<(),
     Err(retry(format!("the cluster sends {stream} from node to node, at last to {}", node.address), None))
 }
 
+/// Reads a setting that is a positive number. With a `length` of 0 Redis would acknowledge each entry and delete it at once.
+fn count(name: &str, default: &str) -> Result<String, Failure> {
+    let value = optional_setting(name).unwrap_or_else(|| default.into());
+    match value.parse::<u64>() {
+        Ok(number @ 1..) => Ok(number.min(COUNT_MAX).to_string()),
+        _ => Err(retry(format!("setting `{name}` is {value:?}; use a whole number of 1 or more"), None)),
+    }
+}
+
+/// Whether a reply is the ID of a new entry, or the script's word for a known message. A proxy or another service may send others.
+fn is_stored(reply: &Reply) -> bool {
+    let Reply::Text(text) = reply else { return false };
+    let is_number = |part: &str| part.parse::<u64>().is_ok();
+    text == "duplicate" || text.split_once('-').is_some_and(|(ms, sequence)| is_number(ms) && is_number(sequence))
+}
+
 /// The command that adds the message to the stream, unless `memory` is there.
-fn add(message: &Message, stream: &str, memory: &str) -> Vec<Vec<u8>> {
-    let seconds = optional_setting("remember_seconds").unwrap_or_else(|| "86400".into());
-    let length = optional_setting("length").unwrap_or_else(|| "1000000".into());
+fn add(message: &Message, stream: &str, memory: &str, [seconds, length]: &[String; 2]) -> Vec<Vec<u8>> {
     let fields = fields(message);
-    let mut command = vec!["EVAL", ADD_ONCE, "2", stream, memory, &seconds, &length, "id", &message.id];
+    let mut command = vec!["EVAL", ADD_ONCE, "2", stream, memory, seconds, length, "id", &message.id];
     command.extend(fields.iter().flat_map(|(name, value)| [name.as_str(), value]));
     command.push("payload");
     let mut command: Vec<Vec<u8>> = command.into_iter().map(|part| part.as_bytes().to_vec()).collect();
@@ -101,7 +125,7 @@ fn ask(node: &Redirect, command: &[Vec<u8>]) -> Result<Reply, Failure> {
         }
     };
     // After an error, as from a primary that has become a replica, the next message looks for the right node anew.
-    if let Reply::Text(_) = reply {
+    if is_stored(&reply) {
         KEPT.with_borrow_mut(|kept| kept.insert(node.address.clone(), connection));
     }
     Ok(reply)
@@ -114,7 +138,21 @@ fn send(connection: &mut Connection, node: &Redirect, command: &[&[u8]]) -> io::
     connection.ask(command)
 }
 
+/// Opens a connection, unless the server is a replica. A writable one acknowledges entries that its primary never gets.
 fn open(address: &str) -> Result<Connection, Failure> {
+    let mut connection = log_in(address)?;
+    match connection.ask(&[b"HELLO"]) {
+        // A cluster's replica redirects to its primary.
+        Ok(Reply::Text(hello)) if hello.contains("mode standalone role replica") => {
+            Err(retry(format!("Redis at {address} is a replica; set `address` to the primary"), None))
+        }
+        Ok(_) => Ok(connection),
+        // Some proxies close the connection after a command that they do not know.
+        Err(_) => log_in(address),
+    }
+}
+
+fn log_in(address: &str) -> Result<Connection, Failure> {
     let mut connection = Connection::open(address).map_err(|error| broken(address, &error))?;
     if let Some(password) = optional_setting("password") {
         let user = optional_setting("user").unwrap_or_else(|| "default".into());

@@ -9,7 +9,7 @@ const REPLY_BYTES_MAX: usize = 64 << 10;
 /// Redis's answer to a command.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// A status, a number, a string or nothing.
+    /// A status, a number, a string or nothing. The items of an array are joined by spaces.
     Text(String),
     Error(String),
 }
@@ -42,7 +42,28 @@ impl<S: Read + Write> Connection<S> {
     }
 
     fn reply(&mut self) -> io::Result<Reply> {
-        let line = self.line()?;
+        let mut line = self.line()?;
+        if !line.starts_with('*') {
+            return self.item(line);
+        }
+        let (mut items, mut left) = (vec![], 1_usize);
+        loop {
+            left -= 1;
+            match line.strip_prefix('*') {
+                Some(length) => left += usize::from(length.parse::<u8>().map_err(|_| odd(&line))?),
+                None => {
+                    let (Reply::Text(item) | Reply::Error(item)) = self.item(line)?;
+                    items.push(item);
+                }
+            }
+            if left == 0 {
+                return Ok(Reply::Text(items.join(" ")));
+            }
+            line = self.line()?;
+        }
+    }
+
+    fn item(&mut self, line: String) -> io::Result<Reply> {
         let (kind, rest) = line.split_at_checked(1).ok_or_else(|| odd("an empty line"))?;
         match kind {
             "+" | ":" => Ok(Reply::Text(rest.into())),
@@ -136,6 +157,14 @@ mod tests {
             assert_eq!(connection.ask(&[b"PING"]).unwrap(), expected);
         }
         assert_eq!(connection.ask(&[b"PING"]).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+    }
+
+    #[test]
+    fn nested_arrays_are_read_to_their_end() {
+        let mut connection = peer(b"*3\r\n$4\r\nrole\r\n*2\r\n:1\r\n*0\r\n+last\r\n+OK\r\n");
+
+        assert_eq!(connection.ask(&[b"HELLO"]).unwrap(), Reply::Text("role 1 last".into()));
+        assert_eq!(connection.ask(&[b"PING"]).unwrap(), Reply::Text("OK".into()));
     }
 
     #[test]

@@ -132,3 +132,15 @@ fn the_nodes_that_a_cluster_names_pass_the_guard() {
 
     stage.wait_for_finding("fail", "add \"127.0.0.2\" to private_networks");
 }
+
+#[test]
+fn a_cluster_whose_primaries_cannot_be_reached_fails_the_doctor() {
+    let settings = format!("cluster-enabled yes\ncluster-port {}\ncluster-announce-port {}", free_port(), free_port());
+    let Some(node) = programs::redis(&settings) else { return };
+    let stage = Stage::sending_to(&url(&[&node]), "");
+    stage.wait_for_finding("fail", "has assigned no slots");
+
+    redis_cli(node.port, "CLUSTER ADDSLOTSRANGE 0 16383");
+
+    stage.wait_for_finding("fail", "the cluster announces its node as");
+}

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
+use futures::future::select_ok;
 use parking_lot::Mutex;
 use redis::aio::MultiplexedConnection;
 use redis::cluster::ClusterClient;
@@ -27,9 +28,10 @@ use crate::brokers::route::Route;
 /// Adds an entry unless its id is remembered. A script is not rolled back, so the id is written last: an id without its
 /// entry would lose the message. Setting it with `XX` first finds it, and a missing right too.
 const ADD_ONCE: &str = "\
-if redis.call('set', KEYS[2], '', 'XX', 'KEEPTTL') then return '' end
-redis.call('xadd', KEYS[1], 'MAXLEN', '~', ARGV[2], '*', unpack(ARGV, 3))
-return redis.call('set', KEYS[2], '', 'PX', ARGV[1])";
+if redis.call('set', KEYS[2], '', 'XX', 'KEEPTTL') then return 'duplicate' end
+local entry = redis.call('xadd', KEYS[1], 'MAXLEN', '~', ARGV[2], '*', unpack(ARGV, 3))
+redis.call('set', KEYS[2], '', 'PX', ARGV[1])
+return entry";
 
 /// A message follows this many redirections and changes of a cluster. Later tries are the relay's.
 const CLUSTER_RETRIES: u32 = 3;
@@ -61,11 +63,14 @@ pub(super) async fn connect(route: &Route) -> Result<Redis, SendError> {
 impl Connection for Redis {
     async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
         let add = self.add(message)?;
-        let added = match &self.nodes {
-            Nodes::Primary(_, connection) => add.exec_async(&mut connection.clone()).await,
-            Nodes::Cluster(connection) => add.exec_async(&mut connection.clone()).await,
+        let reply = match &self.nodes {
+            Nodes::Primary(_, connection) => add.query_async(&mut connection.clone()).await,
+            Nodes::Cluster(connection) => add.query_async(&mut connection.clone()).await,
         };
-        added.map_err(|error| self.judge(&error))
+        match is_stored(&reply.map_err(|error| self.judge(&error))?) {
+            true => Ok(()),
+            false => Err(SendError::Unknown("the reply to XADD is not the ID of an entry".into())),
+        }
     }
 
     async fn check(&self) -> Result<(), SendError> {
@@ -95,6 +100,13 @@ impl Connection for Redis {
     fn is_lost(&self) -> bool {
         self.is_lost.load(Ordering::Relaxed)
     }
+}
+
+/// Whether a reply is the ID of a new entry, or the script's word for a known message. A proxy may send others.
+fn is_stored(reply: &Value) -> bool {
+    let text = redis::from_redis_value_ref::<String>(reply).unwrap_or_default();
+    let is_number = |part: &str| part.parse::<u64>().is_ok();
+    text == "duplicate" || text.split_once('-').is_some_and(|(ms, sequence)| is_number(ms) && is_number(sequence))
 }
 
 impl Redis {
@@ -165,7 +177,10 @@ impl Dialer {
         let connection = self.dial(node.clone()).await?;
         match self.role(&connection).await? {
             Role::Primary => Ok(Nodes::Primary(server, connection)),
-            Role::ClusterNode => self.join_cluster(node).await,
+            Role::ClusterNode => {
+                self.reach_a_primary(&server, &node, connection).await?;
+                self.join_cluster(node).await
+            }
             Role::Replica => Err(SendError::Unavailable("it is a replica; name the primary in url too".into())),
             Role::Sentinel => {
                 Err(SendError::Denied("it is a sentinel; set sentinel to the name of the primary".into()))
@@ -219,6 +234,31 @@ impl Dialer {
         })
     }
 
+    /// Connects to one of a cluster's primaries by the address that it announces. The cluster's client is content with
+    /// the node that it was given, and hides why it cannot reach the others.
+    async fn reach_a_primary(
+        &self,
+        asked: &Server,
+        node: &ConnectionInfo,
+        mut connection: MultiplexedConnection,
+    ) -> Result<(), SendError> {
+        let slots = cmd("CLUSTER").arg("SLOTS").query_async::<Vec<Vec<Value>>>(&mut connection).await;
+        let mut primaries: Vec<Server> =
+            slots.map_err(|error| self.judge(error))?.iter().filter_map(|range| primary(range, asked)).collect();
+        primaries.sort_by_key(Server::to_string);
+        primaries.dedup();
+        if primaries.is_empty() {
+            return Err(SendError::Unavailable("the cluster has assigned no slots".into()));
+        }
+        let tries = primaries.iter().map(|primary| {
+            Box::pin(async move {
+                let dialed = self.dial(self.node(primary, node.redis_settings().clone())?).await;
+                dialed.map_err(|error| error.at(format_args!("the cluster announces its node as {primary}")))
+            })
+        });
+        select_ok(tries).await.map(drop)
+    }
+
     async fn join_cluster(&self, node: ConnectionInfo) -> Result<Nodes, SendError> {
         let mut builder = ClusterClient::builder([node])
             .async_dns_resolver(self.clone())
@@ -269,9 +309,33 @@ impl AsyncDNSResolver for Dialer {
     }
 }
 
+/// The primary in one range of `CLUSTER SLOTS`. A node without an address of its own has that of the node that was asked.
+fn primary(range: &[Value], asked: &Server) -> Option<Server> {
+    let [host, port, ..] = range.get(2)?.as_sequence()? else { return None };
+    let host = redis::from_redis_value_ref::<String>(host).ok();
+    let host = host.filter(|host| !matches!(host.as_str(), "" | "0.0.0.0" | "::"));
+    Some(Server { host: host.unwrap_or_else(|| asked.host.clone()), port: redis::from_redis_value_ref(port).ok()? })
+}
+
 fn with_password(password: Option<&SecretString>) -> RedisConnectionInfo {
     match password {
         Some(password) => RedisConnectionInfo::default().set_password(password.expose_secret()),
         None => RedisConnectionInfo::default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_entry_or_a_known_id_counts_as_stored() {
+        let text = |text: &str| Value::BulkString(text.into());
+
+        assert!([text("1700000000000-0"), text("duplicate")].iter().all(is_stored));
+        for reply in [Value::Nil, Value::Okay, Value::SimpleString("QUEUED".into()), Value::Int(1), text(""), text("-")]
+        {
+            assert!(!is_stored(&reply), "{reply:?}");
+        }
     }
 }

@@ -1,17 +1,23 @@
 //! A message as a CloudEvent 1.0, and its form in each protocol's binding. Redis has no binding, and gets Kafka's names.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use outboxd_placeholders::{Fields, percent_encoded};
 use outboxd_plugin::broker::Protocol;
 use outboxd_plugin::json;
 
+use crate::data::Data;
 use crate::settings::Settings;
 use crate::time::rfc3339;
 
-/// The attributes of an event, by name.
-pub struct Event(Vec<(&'static str, String)>);
+/// An event without its payload.
+pub struct Event {
+    attributes: Vec<(&'static str, String)>,
+    data: Data,
+}
 
 impl Event {
-    pub fn of(message: &Fields<'_>, created_at_ms: u64, settings: &Settings) -> Result<Event, String> {
+    pub fn of(message: &Fields<'_>, created_at_ms: u64, data: Data, settings: &Settings) -> Result<Event, String> {
         let source = settings.source.as_ref().map(|source| source.url(message)).transpose()?;
         let event_type = settings.event_type.as_ref().map(|event_type| event_type.text(message)).transpose()?;
         let mut attributes = vec![
@@ -20,30 +26,37 @@ impl Event {
             ("source", source.unwrap_or_else(|| "/outboxd".into())),
             ("type", event_type.unwrap_or_else(|| message.topic.into())),
             ("time", rfc3339(created_at_ms)),
-            ("datacontenttype", "application/json".into()),
+            ("datacontenttype", data.media_type().into()),
         ];
         if let Some(subject) = &settings.subject {
             attributes.push(("subject", subject.text(message)?));
         }
         attributes.extend(message.key.filter(|key| !key.is_empty()).map(|key| ("partitionkey", key.into())));
-        Ok(Event(attributes))
+        Ok(Event { attributes, data })
     }
 
     /// The headers of the binary mode.
     pub fn headers(self, protocol: Protocol) -> impl Iterator<Item = (String, String)> {
         let is_plain_in_nats = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'%');
-        self.0.into_iter().map(move |(name, value)| match protocol {
-            Protocol::Nats => (format!("ce-{name}"), percent_encoded(&value, is_plain_in_nats)),
-            _ if name == "datacontenttype" => ("content-type".into(), value),
-            Protocol::Amqp => (format!("cloudEvents_{name}"), value),
-            Protocol::Kafka | Protocol::Redis => (format!("ce_{name}"), value),
+        self.attributes.into_iter().flat_map(move |(name, value)| match protocol {
+            Protocol::Nats => vec![(format!("ce-{name}"), percent_encoded(&value, is_plain_in_nats))],
+            _ if name == "datacontenttype" => vec![("content-type".into(), value)],
+            // The binding for AMQP 1.0, and Knative's for RabbitMQ, which the SDKs use.
+            Protocol::Amqp => vec![(format!("cloudEvents_{name}"), value.clone()), (format!("ce-{name}"), value)],
+            Protocol::Kafka | Protocol::Redis => vec![(format!("ce_{name}"), value)],
         })
     }
 
-    /// The body of the structured mode. The payload is not parsed, so its numbers and its order stay as they are.
+    /// The body of the structured mode. JSON is copied, so its numbers and its order stay as they are.
     pub fn around(self, payload: &[u8]) -> Vec<u8> {
-        let members: String = self.0.iter().map(|(name, value)| format!("\"{name}\":{},", json!(value))).collect();
-        [b"{", members.as_bytes(), b"\"data\":", payload, b"}"].concat()
+        let member = |(name, value): &(&str, String)| format!("\"{name}\":{},", json!(value));
+        let members: String = self.attributes.iter().map(member).collect();
+        match self.data {
+            Data::Json => [b"{", members.as_bytes(), b"\"data\":", payload, b"}"].concat(),
+            Data::Bytes(_) => {
+                [b"{", members.as_bytes(), b"\"data_base64\":\"", STANDARD.encode(payload).as_bytes(), b"\"}"].concat()
+            }
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Sends each message to a broker of the relay, as it is or as a CloudEvent. Only this file touches the host: `cargo test` tries the
 //! others on any machine.
 
+mod data;
 mod event;
 mod outgoing;
 mod settings;

@@ -4,6 +4,7 @@ use outboxd_placeholders::{Fields, Template};
 use outboxd_plugin::Message;
 use outboxd_plugin::broker::{Outgoing, Protocol};
 
+use crate::data::Data;
 use crate::event::{Event, structured_header};
 use crate::settings::{Format, Settings};
 
@@ -18,7 +19,8 @@ pub fn outgoing(
     let fields = Fields { id, topic, key: key.as_deref(), headers };
     let filled = |template: &Option<Template>| template.as_ref().map(|template| template.text(&fields)).transpose();
     let destination = filled(&settings.destination)?.unwrap_or_else(|| topic.clone());
-    let key = filled(&settings.key)?.or_else(|| key.clone()).filter(|key| !key.is_empty());
+    // Only the setting turns the key off. A message's empty key is a key: Kafka gives it one partition.
+    let key = filled(&settings.key)?.map_or_else(|| key.clone(), |key| (!key.is_empty()).then_some(key));
 
     let mut headers = headers.clone();
     replace(&mut headers, traceparent.map(|parent| ("traceparent".into(), parent)));
@@ -26,7 +28,14 @@ pub fn outgoing(
         replace(&mut headers, [(name.clone(), value.text(&fields)?)]);
     }
 
-    let event = || Event::of(&fields, message.created_at_ms, settings);
+    if protocol == Protocol::Redis {
+        // It would pass for the key of a message that has none.
+        headers.iter_mut().filter(|(name, _)| name == "key").for_each(|(name, _)| *name = "header-key".into());
+    }
+
+    let declared = headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("content-type"));
+    let declared = declared.map(|(_, value)| value.clone());
+    let event = || Event::of(&fields, message.created_at_ms, Data::of(payload, declared.as_deref()), settings);
     let body = match settings.format {
         Format::Raw => payload.clone(),
         Format::Binary => {
@@ -136,6 +145,7 @@ mod tests {
             (Protocol::Kafka, "ce_", "content-type", "a \"é\" 1%"),
             (Protocol::Redis, "ce_", "content-type", "a \"é\" 1%"),
             (Protocol::Amqp, "cloudEvents_", "content-type", "a \"é\" 1%"),
+            (Protocol::Amqp, "ce-", "content-type", "a \"é\" 1%"),
             (Protocol::Nats, "ce-", "ce-datacontenttype", "a%20%22%C3%A9%22%201%25"),
         ] {
             let sent = sent(&order(), &[BINARY, ("subject", "{header.tenant}")], protocol);
@@ -146,8 +156,33 @@ mod tests {
                 ["1.0", "m-1", "/outboxd", "orders.created", "1970-01-01T00:00:01.500Z", subject, "c-7"]
             );
             assert_eq!(values(&sent, content_type), ["application/json"]);
-            assert_eq!((sent.headers.len(), sent.body), (9, Some(PAYLOAD.into())));
+            let count = if protocol == Protocol::Amqp { 16 } else { 9 };
+            assert_eq!((sent.headers.len(), sent.body), (count, Some(PAYLOAD.into())));
         }
+    }
+
+    #[test]
+    fn an_event_of_bytes_has_their_media_type_and_base64_in_json() {
+        let headers = pairs(&[("Content-Type", "application/x-protobuf")]);
+        let message = Message { headers, payload: vec![8, 255, 150], ..order() };
+
+        let binary = sent(&message, &[BINARY], Protocol::Kafka);
+        let structured = sent(&message, &[("format", "cloudevents-structured")], Protocol::Kafka);
+
+        assert_eq!(values(&binary, "content-type"), ["application/x-protobuf"]);
+        assert_eq!(binary.body, Some(message.payload));
+        let event: serde_json::Value = serde_json::from_slice(&structured.body.unwrap()).unwrap();
+        assert_eq!([&event["datacontenttype"], &event["data_base64"]], ["application/x-protobuf", "CP+W"]);
+        assert_eq!(event.get("data"), None);
+    }
+
+    #[test]
+    fn an_empty_key_stays_a_key_and_a_header_does_not_become_one() {
+        let empty = Message { key: Some(String::new()), ..order() };
+        let keyless = Message { key: None, headers: pairs(&[("key", "x")]), ..order() };
+
+        assert_eq!(sent(&empty, &[], Protocol::Kafka).key, empty.key);
+        assert_eq!(sent(&keyless, &[], Protocol::Redis).headers, pairs(&[("header-key", "x")]));
     }
 
     #[test]

@@ -3,7 +3,7 @@ use std::time::Duration;
 use outboxd_core::{
     CHECKPOINT_BYTES_MAX, Checkpoint, Claim, Draft, FollowUp, LeaseStatus, Settlement, State, Transition,
 };
-use outboxd_store::{OnDelivered, Selection, StoreError};
+use outboxd_store::{Finished, OnDelivered, Selection, StoreError};
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, held, lane, on_every_store, retry, settlement};
 use crate::keys::BLOCK;
@@ -16,6 +16,8 @@ on_every_store! {
     a_follow_up_arrives_as_its_handler_wrote_it
     a_copy_is_its_original_under_another_topic_and_id
     a_message_that_is_deleted_leaves_its_follow_ups
+    a_dedup_key_lasts_for_each_subscriber_until_its_copy_is_delivered
+    a_copy_that_has_ended_or_expired_suppresses_no_new_one
     a_retry_and_a_dead_letter_publish_nothing
     a_lost_lease_publishes_nothing_and_a_lease_publishes_once
     follow_ups_of_one_key_keep_their_order
@@ -126,6 +128,67 @@ async fn a_message_that_is_deleted_leaves_its_follow_ups(store: TestStore) {
 
     assert!(store.admin.show(claim.message.id).await.unwrap().is_none());
     assert_eq!(next(&store).await.len(), 2);
+}
+
+/// Publishes an event with a dedup key, copies it for two subscribers and deletes the original.
+async fn fan_out(store: &TestStore, payload: &str) {
+    store.publish_one(draft(TOPIC).payload(payload).dedup_key("order-7").expires(MINUTE * 9)).await;
+    let copies = vec![copy(), FollowUp::Copy { topic: "lake/order.created".into() }];
+    assert_eq!(settle(store, with(&store.claim_one().await, Transition::Delivered, copies)).await, LeaseStatus::Held);
+    store.admin.purge(Finished::Delivered, Duration::ZERO, 9).await.unwrap();
+}
+
+fn payloads(claims: &[Claim]) -> String {
+    let mut payloads: Vec<_> =
+        claims.iter().map(|claim| String::from_utf8_lossy(claim.message.payload.as_bytes())).collect();
+    payloads.sort();
+    payloads.join(" ")
+}
+
+async fn a_dedup_key_lasts_for_each_subscriber_until_its_copy_is_delivered(store: TestStore) {
+    let store = store.reconnect(|options| options.on_delivered = OnDelivered::Delete).await;
+    fan_out(&store, "1").await;
+    fan_out(&store, "2").await;
+    let first = next(&store).await;
+    assert_eq!(payloads(&first), "1");
+
+    store.settle_one(&first[0], Transition::Delivered).await;
+    fan_out(&store, "3").await;
+
+    assert_eq!(payloads(&next(&store).await), "3");
+    let lake = store.outbox.claim(&[lane("lake/order.created", 9)], LEASE, LAPSES_MAX).await.unwrap();
+    assert_eq!(payloads(&lake.claims), "1");
+}
+
+async fn a_copy_that_has_ended_or_expired_suppresses_no_new_one(store: TestStore) {
+    fan_out(&store, "1").await;
+    let first = next(&store).await.remove(0);
+    store.settle_one(&first, dead()).await;
+    fan_out(&store, "2").await;
+    let second = next(&store).await.remove(0);
+    store.publish_one(draft(TOPIC).payload("3").dedup_key("order-7").expires(MINUTE)).await;
+    store.settle_one(&second, Transition::Delivered).await;
+    settle(&store, with(&store.claim_one().await, Transition::Delivered, vec![copy()])).await;
+    store.age(MINUTE * 2).await;
+    store.admin.purge(Finished::Delivered, Duration::ZERO, 9).await.unwrap();
+
+    fan_out(&store, "4").await;
+    fan_out(&store, "5").await;
+    store.admin.redrive(&Selection::Ids(vec![first.message.id]), 1, Duration::ZERO, Duration::ZERO).await.unwrap();
+
+    assert_eq!(payloads(&[second]), "2");
+    assert_eq!(payloads(&next(&store).await), "1 3 4");
+}
+
+#[tokio::test]
+async fn a_postgres_table_whose_dedup_keys_are_short_and_unique_by_themselves_takes_every_copy() {
+    let store = TestStore::postgres().await;
+    store.execute("alter table outbox alter dedup_key type varchar(36), add unique (dedup_key)").await.unwrap();
+
+    fan_out(&store, "1").await;
+    fan_out(&store, "2").await;
+
+    assert_eq!(store.execute("delete from outbox where state = 'pending'").await.unwrap(), 2);
 }
 
 async fn a_retry_and_a_dead_letter_publish_nothing(store: TestStore) {

@@ -2,6 +2,10 @@
 //!
 //! Sequels have statements of their own, which run before the settle's and in its transaction, under the same fence. A
 //! settle without sequels therefore needs neither the right to insert nor the column `checkpoint`.
+//!
+//! A copy carries its original's dedup key on, since the original may be deleted before a subscriber has the event. Only a
+//! copy that still waits suppresses a new one. The producer was told that its message is new, so a copy that has ended or
+//! expired gives the key up instead.
 
 use outboxd_core::{Checkpoint, Draft, FollowUp, Held, LeaseStatus, Settlement, Transition};
 
@@ -9,7 +13,7 @@ use crate::StoreError;
 use crate::row::fence;
 
 /// The sequels of a batch, each beside the lease of its delivered message.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Sequels {
     /// The topics of copies.
     pub(crate) copies: Vec<(Held, String)>,

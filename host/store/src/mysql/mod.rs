@@ -30,7 +30,7 @@ crate::table::statements! {
     lock let_go hold write_turns forget_keys
     keys depth skip_key resume_key ordered_topics unorder unorder_keys spaced
     summary list show span stats choose redrive discard retry_now finished purge pause resume oldest_snapshot
-    publish_copy publish_draft save saved may_insert
+    free_dedup_keys publish_copy publish_draft save saved may_insert
     sift scope matches listed checkpoint take_back keep interventions add_tallies tallies
     versions applied record lock_migrations procedure_comment record_revision recorded_revision copy_grants
     doctor_server doctor_rights doctor_indexes

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::MySql;
 use super::literal::{Sql, fill, list};
-use super::sequels::{inserts, missing_insert};
+use super::sequels::{missing_insert, publish};
 use super::turns::{Locked, hex, tell_keys};
 use crate::change::{Change, DELETED};
 use crate::claiming::claim;
@@ -88,7 +88,7 @@ impl OutboxStore for MySql {
 struct Writes {
     /// Each that writes a message is fenced by its lease id.
     statements: Vec<Sql>,
-    follow_ups: Vec<(Held, Sql)>,
+    sequels: Sequels,
     /// The reports to keys.
     told: HashMap<Held, Told<String>>,
     /// The ordered topics in which turns end.
@@ -107,8 +107,8 @@ impl MySql {
         let told =
             told.map(|one| (Held { id: one.id, lease_id: one.lease_id }, Told::of(hex(one.id.0), one))).collect();
         let held: Vec<Held> = settlements.iter().map(fence).collect();
-        let (statements, follow_ups) = (self.statements(&changes), inserts(&self.sql, sequels));
-        self.write_held(&held, Writes { statements, follow_ups, told, ended: ended(settlements) }).await
+        let (statements, sequels) = (self.statements(&changes), sequels.clone());
+        self.write_held(&held, Writes { statements, sequels, told, ended: ended(settlements) }).await
     }
 
     /// Makes the statements of a settle: one for changes that differ only in their entries of the history.
@@ -139,14 +139,10 @@ impl MySql {
                 session.begin(silence_max);
                 locks.into_iter().for_each(|lock| session.queue(lock));
                 let mut found = HashSet::new();
-                if !writes.told.is_empty() || !writes.follow_ups.is_empty() {
+                if !writes.told.is_empty() || writes.sequels.publishes() {
                     let locked: Vec<Locked> = session.send().await?;
                     found.extend(locked.iter().filter_map(Locked::held));
-                    for (_, insert) in
-                        writes.follow_ups.iter().filter(|(held, _)| planted!(38, true, found.contains(held)))
-                    {
-                        session.queue(insert.clone());
-                    }
+                    publish(session, &writes.sequels, |held| planted!(38, true, found.contains(held)));
                     tell_keys(session, &writes.ended, &locked, |one| writes.told.get(&one.held()?).cloned()).await?;
                 }
                 writes.statements.iter().for_each(|statement| session.queue(statement.clone()));

@@ -1,10 +1,12 @@
 //! The follow-ups of a settle. `settle.sql` itself removes checkpoints.
 
+use std::collections::BTreeMap;
+
 use outboxd_core::{Draft, Held, ORIGINAL_HEADER, backquoted};
 use serde_json::json;
+use uuid::Uuid;
 
-use super::Statements;
-use super::literal::{Sql, fill};
+use super::literal::{fill, list};
 use super::session::{Session, answer};
 use crate::row::milliseconds;
 use crate::sequels::Sequels;
@@ -12,15 +14,22 @@ use crate::sequels::Sequels;
 /// The server's error for a missing right on a table.
 const RIGHT_LACKING: u16 = 1142;
 
-/// The inserts, each beside the lease that must be held for it.
-pub(super) fn inserts(sql: &Statements, sequels: &Sequels) -> Vec<(Held, Sql)> {
-    let copies = sequels.copies.iter().map(|(held, topic)| {
-        (*held, fill!(sql.publish_copy, held.id.0, topic, json!({ ORIGINAL_HEADER: held.id.to_string() }).to_string()))
-    });
-    let drafts = sequels.drafts.iter().map(|(held, Draft { topic, key, payload, headers, delay })| {
-        (*held, fill!(sql.publish_draft, topic, key, payload, json!(headers).to_string(), milliseconds(*delay)))
-    });
-    copies.chain(drafts).collect()
+/// Queues the follow-ups of the messages whose lease `is_held`.
+pub(super) fn publish(session: &mut Session<'_>, sequels: &Sequels, is_held: impl Fn(&Held) -> bool) {
+    let sql = session.sql;
+    let copies = || sequels.copies.iter().filter(|(held, _)| is_held(held));
+    let mut originals: BTreeMap<&String, Vec<Uuid>> = BTreeMap::new();
+    copies().for_each(|(held, topic)| originals.entry(topic).or_default().push(held.id.0));
+    for (topic, ids) in originals {
+        session.queue(fill!(sql.free_dedup_keys, list(ids), topic));
+    }
+    for (held, topic) in copies() {
+        let header = json!({ ORIGINAL_HEADER: held.id.to_string() }).to_string();
+        session.queue(fill!(sql.publish_copy, held.id.0, topic, header));
+    }
+    for (_, Draft { topic, key, payload, headers, delay }) in sequels.drafts.iter().filter(|(held, _)| is_held(held)) {
+        session.queue(fill!(sql.publish_draft, topic, key, payload, json!(headers).to_string(), milliseconds(*delay)));
+    }
 }
 
 /// The statement that lets this user insert into `table`, if it may not.

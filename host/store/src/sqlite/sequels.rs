@@ -22,7 +22,8 @@ pub(super) fn statements(sql: &Statements, sequels: &Sequels) -> Vec<(Arc<str>, 
         )
     });
     let checkpoints = sequels.checkpoints.iter().map(|held| fenced(held, json!({})));
-    let all: [(_, Vec<Value>); 3] = [
+    let all: [(_, Vec<Value>); 4] = [
+        (&sql.free_dedup_keys, copies.clone().collect()),
         (&sql.publish_copies, copies.collect()),
         (&sql.publish_drafts, drafts.collect()),
         (&sql.forget_checkpoints, checkpoints.collect()),

@@ -1,16 +1,48 @@
 -- Copies messages whose lease is still held: $1 ids, $2 lease ids, $3 topics of the copies, $4 the header that names the
 -- original. The lock keeps the lease until the settle that follows.
+-- A copy is skipped if an earlier one with its dedup key still waits. One that has ended or expired gives the key up.
 with originals as materialized (
-    select m.id, m.lease_id, m.key, m.payload, m.headers, m.created_at, m.expires_at
+    select m.id, m.lease_id, m.key, m.payload, m.headers, m.dedup_key, m.created_at, m.expires_at
     from {table} as m
     where m.id = any ($1::uuid[])
         and m.state || '' = 'processing'
     for no key update
+),
+-- A copy's dedup key is a digest that covers its topic: in an adopted table, the column may be unique by itself, and short.
+copies as materialized (
+    select
+        n.id,
+        n.topic,
+        n.place,
+        left(encode(sha256(convert_to(n.topic || chr(10) || o.dedup_key, getdatabaseencoding())), 'hex'), 32) as dedup_key
+    from unnest($1::uuid[], $2::uuid[], $3::text[]) with ordinality as n (id, lease_id, topic, place)
+    join originals as o on o.id = n.id and o.lease_id = n.lease_id
+),
+earlier as materialized (
+    select c.place, e.id, e.has_ended
+    from copies as c
+    cross join lateral (
+        select m.id, (m.state in ('delivered', 'dead') or m.expires_at <= now()) is true as has_ended
+        from {table} as m
+        where m.dedup_key = c.dedup_key
+            and m.topic = c.topic
+        limit 1
+    ) as e
+    where c.dedup_key is not null
+),
+freed as (
+    update {table} as m
+    set dedup_key = null
+    where m.id = any (array(select earlier.id from earlier where earlier.has_ended))
+    returning m.id
 )
-insert into {table} (id, topic, key, payload, headers, available_at, created_at, expires_at)
+insert into {table} (id, topic, key, payload, headers, dedup_key, available_at, created_at, expires_at)
 select
-    {new_id}(), n.topic, o.key, o.payload, coalesce(o.headers, '{}') || jsonb_build_object($4::text, o.id),
+    {new_id}(), c.topic, o.key, o.payload, coalesce(o.headers, '{}') || jsonb_build_object($4::text, o.id), c.dedup_key,
     now(), o.created_at, o.expires_at
-from unnest($1::uuid[], $2::uuid[], $3::text[]) with ordinality as n (id, lease_id, topic, place)
-join originals as o on o.id = n.id and o.lease_id = n.lease_id
-order by n.place
+from copies as c
+join originals as o on o.id = c.id
+where c.place <> all (array(select earlier.place from earlier where not earlier.has_ended))
+    -- Always true. It makes the update run before the insert.
+    and (select count(*) from freed) >= 0
+order by c.place

@@ -1,9 +1,18 @@
--- Copies messages whose lease is still held: ?1 copies as JSON, each with the header that names the original.
-insert into {table} (topic, key, payload, headers, created_at, expires_at)
-select n.value ->> 'topic', m.key, m.payload, json_patch(m.headers, n.value -> 'headers'), m.created_at, m.expires_at
+-- Copies messages whose lease is still held: ?1 copies as JSON, each with the header that names the original. A copy is
+-- skipped if an earlier one still has its dedup key. It follows free_dedup_keys.sql.
+insert into {table} (topic, key, payload, headers, dedup_key, created_at, expires_at)
+select
+    n.value ->> 'topic',
+    m.key,
+    m.payload,
+    json_patch(m.headers, n.value -> 'headers'),
+    m.dedup_key,
+    m.created_at,
+    m.expires_at
 from json_each(?1) as n
 cross join {table} as m
 where m.id = n.value ->> 'id'
     and m.lease_id = n.value ->> 'lease_id'
     and m.state = 'processing'
 order by n.key
+on conflict (dedup_key, topic) where dedup_key is not null do nothing

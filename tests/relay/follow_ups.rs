@@ -1,5 +1,6 @@
 //! Messages from a handler, subscribers and checkpoints.
 
+mod changes;
 mod page;
 mod rehearsal;
 mod storm;

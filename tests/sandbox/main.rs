@@ -62,6 +62,8 @@ mod ssrf;
 mod storm;
 /// Bodies through `wasi:http`.
 mod streams;
+/// Which manifests get copies.
+mod subscribers;
 /// Raw TCP connections.
 mod tcp;
 /// Pins and signatures.

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::path::Path;
 use std::time::Duration;
 
-use outboxd_core::TopicPattern;
+use outboxd_core::{Subscription, TopicPattern};
 use outboxd_store::TopicStats;
 use serde::Serialize;
 use tracing::warn;
@@ -39,7 +39,7 @@ pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
     let overrides = Overrides { plugins: args.plugins, admin: args.admin, ..Overrides::default() };
     let config = settings::load(global, overrides, Purpose::Outbox)?;
     let store = outbox::connect(global).await?;
-    let routed = routed_topics(&config.plugins);
+    let routed = Routed::read(&config.plugins);
     let stats = store.admin.stats().await?;
     let relay = ask_relay(&config).await;
     // The warning is for an address that was given: most people run this command on a machine without a relay.
@@ -61,19 +61,40 @@ pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reads which topics the plugins in `folder` ask for. A relay may still refuse some of these plugins.
-fn routed_topics(folder: &Path) -> Vec<TopicPattern> {
-    let Ok(entries) = std::fs::read_dir(folder) else { return vec![] };
-    let components = entries.filter_map(|entry| Some(entry.ok()?.path()));
-    components.filter(|path| is_plugin(path)).flat_map(|path| topics_of(&path)).collect()
+/// The topics that the plugins in a folder ask for. A relay may still refuse some of these plugins.
+#[derive(Default)]
+struct Routed {
+    owned: Vec<TopicPattern>,
+    subscriptions: Vec<Subscription>,
 }
 
-fn topics_of(component: &Path) -> Vec<TopicPattern> {
-    let Some(stem) = component.file_stem().and_then(|stem| stem.to_str()) else { return vec![] };
-    let manifest = input::text_file(component.with_extension("toml"), SETTINGS_BYTES_MAX).unwrap_or_default();
-    let written = Reader::parse(stem, &manifest).ok().and_then(|reader| reader.strings("topics"));
-    let topics = written.unwrap_or_else(|| vec![stem.to_owned()]);
-    topics.iter().filter_map(|topic| TopicPattern::parse(topic).ok()).collect()
+impl Routed {
+    fn read(folder: &Path) -> Routed {
+        let mut routed = Routed::default();
+        let files = std::fs::read_dir(folder).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));
+        files.filter(|path| is_plugin(path)).for_each(|component| routed.add(&component));
+        routed
+    }
+
+    fn add(&mut self, component: &Path) {
+        let Some(stem) = component.file_stem().and_then(|stem| stem.to_str()) else { return };
+        let manifest = input::text_file(component.with_extension("toml"), SETTINGS_BYTES_MAX).unwrap_or_default();
+        let reader = Reader::parse(stem, &manifest).unwrap_or_else(|_| Reader::empty(stem));
+        let (topics, subscribe) = (reader.strings("topics"), reader.strings("subscribe"));
+        let topics = topics.or_else(|| subscribe.is_none().then(|| vec![stem.to_owned()]));
+        let patterns =
+            |names: Option<Vec<String>>| names.into_iter().flatten().filter_map(|name| TopicPattern::parse(&name).ok());
+        self.owned.extend(patterns(topics));
+        for subscription in patterns(subscribe).map(Subscription) {
+            self.owned.push(subscription.copies(stem));
+            self.subscriptions.push(subscription);
+        }
+    }
+
+    fn contains(&self, topic: &str) -> bool {
+        self.owned.iter().any(|pattern| pattern.matches(topic))
+            || self.subscriptions.iter().any(|subscription| subscription.matches(topic))
+    }
 }
 
 /// Topics by name, as the relay at the admin address sees them.
@@ -103,12 +124,12 @@ async fn ask_relay(config: &Config) -> Option<RelayTopics> {
     })
 }
 
-fn row(stats: TopicStats, routed: &[TopicPattern], relay: Option<&RelayTopics>) -> Row {
+fn row(stats: TopicStats, routed: &Routed, relay: Option<&RelayTopics>) -> Row {
     // The relay knows best, since it may have refused a plugin. It knows nothing yet of a topic that is new.
     let unrouted = match relay {
         Some(relay) if relay.unrouted.contains(&stats.topic) => true,
         Some(relay) if relay.routed.contains(&stats.topic) => false,
-        _ => !routed.iter().any(|pattern| pattern.matches(&stats.topic)),
+        _ => !routed.contains(&stats.topic),
     };
     let parked = relay.map(|relay| relay.parked.contains(&stats.topic));
     Row { stats, unrouted, parked }

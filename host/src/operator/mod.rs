@@ -9,6 +9,7 @@ pub mod activity;
 mod anonymize;
 pub mod causes;
 pub mod find;
+pub mod orphans;
 pub mod person;
 pub mod recording;
 pub mod terms;

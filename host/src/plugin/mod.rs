@@ -40,7 +40,10 @@ pub use compile::{COMPONENT_BYTES_MAX, ChildCompiler, Compiler, Content, child_m
 pub(crate) use compile::{Kind, kind, one_line};
 pub use egress::{BrokerSend, Exchange};
 pub(crate) use folder::read_one;
-pub use folder::{Golden, MinisignKey, MissingInsert, Trust, Watch, is_plugin, read_goldens, try_watching};
+pub use folder::{
+    Flaw, Golden, ManifestFile, ManifestRules, MinisignKey, MissingInsert, Trust, Watch, is_plugin, read_goldens,
+    try_watching,
+};
 pub use limits::{Limits, MEMORY_BYTES_MAX};
 pub use manifest::{Ceiling, Grants, Manifest, Profile, Rollout, destinations, networks, peers};
 pub use one_plugin::{Invoked, Measured, OnePlugin};

@@ -6,7 +6,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::cache::Cache;
-use super::folder::{Loader, MissingInsert, Problem, Trust, Validator, Watch};
+use super::folder::{Loader, ManifestRules, MissingInsert, Problem, Trust, Validator, Watch};
 use super::manifest::Ceiling;
 use super::plugin_info::PluginInfo;
 use super::sandbox::{Sandbox, SandboxOptions};
@@ -77,8 +77,7 @@ impl PluginHost {
             sandbox,
             cache: cache.clone(),
             trust: Arc::new(options.trust),
-            ceiling: options.ceiling,
-            default_retry: options.default_policy,
+            rules: ManifestRules { ceiling: options.ceiling, default_retry: options.default_policy },
             missing_insert: options.missing_insert,
         };
         let loader = Loader::new(options.dir, registry.clone(), cache, validator);
@@ -93,7 +92,7 @@ impl PluginHost {
     /// The same, and refused files are tried again, in case the cause lay elsewhere.
     pub async fn scan_anew(&self) {
         self.loader.forget_stamps().await;
-        self.loader.scan().await;
+        self.loader.scan_on_request(self.watch).await;
     }
 
     /// Keeps the plugins up to date with the folder, until `shutdown`.

@@ -113,6 +113,14 @@ impl Reader {
     /// Reads a table whose keys are the user's own names and whose values are strings. Numbers and booleans become
     /// strings.
     pub fn map(&self, key: &str) -> Option<BTreeMap<String, String>> {
+        if let Some(Entry { value: Value::Table(node), .. }) = self.node.entries.get(key)
+            && let Some((name, entry)) = node.entries.iter().find(|(_, entry)| entry.value.scalar().is_none())
+        {
+            let hint = format!("if it does not belong to [{key}], move it above the first table");
+            self.skip(key);
+            self.error(key, format!("{name:?} is {}, not a string; {hint}", entry.value.kind()));
+            return None;
+        }
         self.read(key, "a table of strings", |value| match value {
             Value::Table(node) => {
                 node.entries.iter().map(|(name, entry)| Some((name.clone(), entry.value.scalar()?))).collect()

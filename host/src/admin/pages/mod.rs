@@ -14,6 +14,7 @@ mod layout;
 mod message;
 mod messages;
 mod notice;
+mod orphans;
 mod overview;
 mod plugins;
 mod topic_table;

@@ -9,7 +9,7 @@ use outboxd_store::Period;
 use super::frame::{Page, Shown};
 use super::layout::{link, periods, text};
 use super::verdict::verdict;
-use super::{brokers, chart, plugins, topic_table};
+use super::{brokers, chart, orphans, plugins, topic_table};
 use crate::admin::Admin;
 use crate::admin::query::Fields;
 use crate::admin::topics::{activity, by_need};
@@ -47,7 +47,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         (brokers::section(&brokers))
         section aria-labelledby="plugins" {
             div.head { h2 #plugins { "Plugins of this relay" } a.button href="/try" { "Try a plugin…" } }
-            div #live-plugins data-live { (plugins::list(&loaded)) }
+            div #live-plugins data-live { (orphans::list(&admin, &loaded)) (plugins::list(&loaded)) }
         }
     };
     Ok(Page::new("Overview", body))

@@ -5,19 +5,19 @@ use std::collections::BTreeSet;
 use futures::future::join_all;
 use outboxd_store::Finding;
 
-use super::host::each_manifest;
+use super::manifests::Folder;
 use crate::brokers::{Route, SendError, connect};
 use crate::cli::settings;
 use crate::config::Config;
 
 const CHECK: &str = "broker";
 
-pub async fn examine(config: &Config) -> Vec<Finding> {
+pub async fn examine(config: &Config, folder: &Folder) -> Vec<Finding> {
     let routes = settings::broker_routes(config, &[]);
     let mut findings = join_all(routes.iter().map(|(name, route)| reach(name, route))).await;
-    let granted: BTreeSet<String> =
-        each_manifest(config).flatten().flat_map(|manifest| manifest.grants.brokers.into_keys()).collect();
-    findings.extend(granted.iter().filter(|name| !config.brokers.contains_key(*name)).map(|name| {
+    let granted: BTreeSet<&String> =
+        folder.plugins.iter().flat_map(|manifest| manifest.grants.brokers.keys()).collect();
+    findings.extend(granted.into_iter().filter(|name| !config.brokers.contains_key(*name)).map(|name| {
         let found = format!("a manifest grants {name:?}, but there is no such broker");
         Finding::fail(CHECK, found, "add it to [brokers] of outboxd.toml")
     }));

@@ -4,55 +4,16 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use outboxd_core::TopicPattern;
 use outboxd_store::Finding;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
+use super::manifests::Folder;
 use crate::config::Config;
-use crate::input::{self, SETTINGS_BYTES_MAX};
 use crate::plugin::egress::RootsBase;
-use crate::plugin::{self, ENGINE_NAME, ENGINE_VERSION, ENGINE_VERSION_MIN, Manifest, Watch};
-use crate::toml_reader::ConfigError;
+use crate::plugin::{self, ENGINE_NAME, ENGINE_VERSION, ENGINE_VERSION_MIN, Watch};
 
-pub fn examine(config: &Config) -> Vec<Finding> {
-    vec![folder(&config.plugins), manifests(config), watching(config), authorities(config), sandbox(ENGINE_VERSION)]
-}
-
-/// Lists the topics that a relay with this plugins folder delivers. Answers nothing without a folder: the relay runs
-/// elsewhere.
-pub fn served(config: &Config) -> Option<Vec<TopicPattern>> {
-    let topics =
-        |manifest: Manifest| manifest.topics.into_iter().chain(manifest.subscriptions.into_iter().map(|to| to.0));
-    config.plugins.is_dir().then(|| each_manifest(config).flatten().flat_map(topics).collect())
-}
-
-/// The key of a manifest in the folder that needs the right to insert messages.
-pub fn inserts_by(config: &Config) -> Option<&'static str> {
-    each_manifest(config).flatten().find_map(|manifest| manifest.inserts_by())
-}
-
-/// Reads the manifest of each plugin in the folder.
-pub fn each_manifest(config: &Config) -> impl Iterator<Item = Result<Manifest, Vec<ConfigError>>> {
-    let files = fs::read_dir(&config.plugins).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));
-    let components = files.filter(|path| plugin::is_plugin(path));
-    components.filter_map(|component| {
-        let file = component.with_extension("toml");
-        let text = input::text_file(&file, SETTINGS_BYTES_MAX).unwrap_or_default();
-        let name = component.file_stem()?.to_str()?;
-        Some(Manifest::parse(file.file_name()?.to_str()?, &text, name, &config.ceiling, &config.retry))
-    })
-}
-
-/// A manifest is refused if it has a mistake or asks for more than `[sandbox]` allows. The relay then runs without the
-/// plugin.
-fn manifests(config: &Config) -> Finding {
-    const CHECK: &str = "manifests";
-    let wrong: Vec<String> =
-        each_manifest(config).filter_map(Result::err).flatten().map(|error| error.to_string()).collect();
-    match wrong.is_empty() {
-        true => Finding::ok(CHECK, "all are valid"),
-        false => Finding::fail(CHECK, wrong.join("; "), "correct it: a relay does not load that plugin"),
-    }
+pub fn examine(config: &Config, plugins: &Folder) -> Vec<Finding> {
+    vec![folder(&config.plugins), plugins.validity(), watching(config), authorities(config), sandbox(ENGINE_VERSION)]
 }
 
 /// A plugin decides what is delivered and gets secrets, so only its owner should be able to write it.

@@ -2,17 +2,20 @@
 
 mod brokers;
 mod host;
+mod manifests;
 
 use std::process::ExitCode;
 
-use outboxd_core::{DatabaseKind, TopicPattern, one_line};
+use outboxd_core::{DatabaseKind, one_line};
 use outboxd_store::{Finding, Notify, Store, StoreOptions, TopicStats, Verdict, examine};
 
+use self::manifests::Folder;
 use super::args::DoctorArgs;
 use super::options::Global;
 use super::output;
 use super::settings::{self, WrongSettings};
 use crate::config::{Overrides, Purpose};
+use crate::plugin::Manifest;
 
 /// Prints the findings. The exit code is 1 if one of them is a failure.
 pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCode> {
@@ -21,14 +24,15 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
     let mut findings = vec![configuration(settings::load(global, overrides(), Purpose::Plugins).err())];
     let options = settings::store_options(&config)?;
     findings.extend(examine(&options, args.snapshot_max).await?);
+    let folder = Folder::read(&config);
     // Opening an SQLite file as an outbox changes its journal mode, so a file with a failure is not opened.
     let is_file = DatabaseKind::of(&options.url) == Ok(DatabaseKind::Sqlite);
     if !is_file || findings.iter().all(|finding| finding.verdict != Verdict::Fail) {
-        findings.extend(follow_ups(options.clone(), host::inserts_by(&config)).await);
-        findings.extend(messages(options, host::served(&config).as_deref()).await);
+        findings.extend(follow_ups(options.clone(), folder.plugins.iter().find_map(Manifest::inserts_by)).await);
+        findings.extend(messages(options, &folder).await.unwrap_or_default());
     }
-    findings.extend(host::examine(&config));
-    findings.extend(brokers::examine(&config).await);
+    findings.extend(host::examine(&config, &folder));
+    findings.extend(brokers::examine(&config, &folder).await);
     if args.json {
         output::json(&findings)?;
     } else {
@@ -67,18 +71,18 @@ async fn follow_ups(options: StoreOptions, key: Option<&str>) -> Option<Finding>
 }
 
 /// Reports messages that need a person. Answers nothing if they cannot be counted.
-async fn messages(options: StoreOptions, served: Option<&[TopicPattern]>) -> Option<Finding> {
+async fn messages(options: StoreOptions, folder: &Folder) -> Option<Vec<Finding>> {
     let store = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await.ok()?;
-    Some(waiting(&store.admin.stats().await.ok()?, served))
+    let topics = store.admin.stats().await.ok()?;
+    Some(std::iter::once(waiting(&topics, |topic| folder.routes(topic))).chain(folder.orphans(&topics)).collect())
 }
 
 /// Milliseconds after which a due message counts as late. docs/deploy/alerts.yml uses the same limit.
 const LATE_MS: u64 = 300_000;
 
-fn waiting(topics: &[TopicStats], served: Option<&[TopicPattern]>) -> Finding {
+fn waiting(topics: &[TopicStats], is_served: impl Fn(&str) -> bool) -> Finding {
     const CHECK: &str = "messages";
     let count = |is: &dyn Fn(&TopicStats) -> bool| topics.iter().filter(|topic| is(topic)).count() as u64;
-    let is_served = |topic: &str| served.is_none_or(|served| served.iter().any(|pattern| pattern.matches(topic)));
     let waits = [
         ("dead letters", topics.iter().map(TopicStats::dead_letters).sum()),
         ("blocked keys", topics.iter().map(|topic| topic.blocked_keys).sum()),
@@ -116,9 +120,9 @@ mod tests {
         let late = TopicStats { pending: 1, oldest_due_ms: Some(LATE_MS + 1), ..TopicStats::default() };
         let stuck = TopicStats { dead: 2, blocked_keys: 1, paused: true, ..late.clone() };
 
-        assert_eq!(waiting(&[TopicStats::default()], None).verdict, Verdict::Ok);
+        assert_eq!(waiting(&[TopicStats::default()], |_| true).verdict, Verdict::Ok);
         assert_eq!(
-            waiting(&[late, stuck], None).found,
+            waiting(&[late, stuck], |_| true).found,
             "dead letters: 2, blocked keys: 1, late topics: 1, paused topics: 1"
         );
     }
@@ -126,10 +130,8 @@ mod tests {
     #[test]
     fn messages_without_a_plugin_are_reported_before_they_are_late() {
         let orders = [TopicStats { topic: "orders".into(), pending: 1, ..TopicStats::default() }];
-        let served = |pattern: &str| [TopicPattern::parse(pattern).unwrap()];
 
-        assert_eq!(waiting(&orders, Some(&served("order*"))).verdict, Verdict::Ok);
-        assert_eq!(waiting(&orders, Some(&served("invoices"))).found, "topics without a plugin here: 1");
-        assert_eq!(waiting(&orders, None).verdict, Verdict::Ok, "the relay runs elsewhere");
+        assert_eq!(waiting(&orders, |_| true).verdict, Verdict::Ok);
+        assert_eq!(waiting(&orders, |_| false).found, "topics without a plugin here: 1");
     }
 }

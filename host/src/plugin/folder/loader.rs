@@ -1,18 +1,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tracing::{info, warn};
 
 use super::look::{Found, Look, Stamps, look, read_one};
-use super::missing::{absolute, missing};
+use super::missing::{absolute, missing, possible_subscribers};
 use super::problems::{Fallback, Problems};
+use super::roster::{GRACE, Roster};
 use super::swap::{Candidate, Collision, Past, Swap, announce};
 use super::validator::Validator;
 use crate::plugin::cache::Cache;
 use crate::plugin::compile::Content;
-use crate::plugin::serving::{Canary, Declared, Plugin, PluginSet, Registry, Trial, Version, count_reload};
+use crate::plugin::serving::{Canary, Plugin, PluginSet, Registry, Trial, Version, count_reload};
 
 /// Loads the plugins of a folder into the set that serves.
 ///
@@ -36,8 +37,7 @@ struct History {
     missing: BTreeMap<String, Instant>,
     /// The plugins whose manifest was removed, and the time since when.
     without_manifest: BTreeMap<String, Instant>,
-    /// The subscribers that manifests name, each with the time since when its manifest does not.
-    declared: BTreeMap<String, (Declared, Option<Instant>)>,
+    roster: Roster,
     /// Good plugins whose topics belong to another one. They serve as soon as their topics are free.
     colliding: BTreeMap<String, Candidate>,
     folder_problem: Option<String>,
@@ -54,9 +54,6 @@ pub(crate) enum NextScan {
     InTime,
 }
 
-/// A file counts as gone after this time: editors and rsync delete files and create them again.
-const MISSING_MAX: Duration = Duration::from_secs(2);
-
 impl Loader {
     pub(crate) fn new(dir: PathBuf, registry: Arc<Registry>, cache: Arc<Cache>, validator: Validator) -> Loader {
         let (history, problems) = (tokio::sync::Mutex::default(), Problems::default());
@@ -66,8 +63,8 @@ impl Loader {
     /// Scans the folder once and brings the set up to date.
     pub(crate) async fn scan(&self) -> NextScan {
         let mut history = self.history.lock().await;
-        let (dir, known) = (self.dir.clone(), history.stamps.clone());
-        let looked = tokio::task::spawn_blocking(move || look(&dir, &known)).await;
+        let (dir, known, rules) = (self.dir.clone(), history.stamps.clone(), self.validator.rules.clone());
+        let looked = tokio::task::spawn_blocking(move || look(&dir, &known, &rules)).await;
         let looked = looked.unwrap_or_else(|error| Err(std::io::Error::other(error)));
         let looked = match looked {
             Ok(looked) => looked,
@@ -93,7 +90,8 @@ impl Loader {
     async fn apply(&self, history: &mut History, looked: Look) -> NextScan {
         let before = self.registry.set.load_full();
         let newly_skipped = self.problems.skip(&looked.skipped);
-        let missing = missing(&self.dir, &looked);
+        let mut missing = missing(&self.dir, &looked);
+        missing.extend(possible_subscribers(&looked));
         missing.difference(&history.missing_files).for_each(|warning| warn!("{warning}"));
         history.missing_files = missing;
         let mut next = if looked.unstable { NextScan::Soon } else { NextScan::InTime };
@@ -129,16 +127,13 @@ impl Loader {
         next
     }
 
-    /// Makes all subscribers known before the first of them serves: the others would miss what is spread meanwhile. A
-    /// manifest that is newly missing gets some time to return.
+    /// Makes all subscribers known before the first of them serves: the others would miss what is copied meanwhile.
     fn declare(&self, history: &mut History, looked: &Look, next: &mut NextScan) {
-        let declared = &mut history.declared;
-        declared.retain(|_, (_, missing)| missing.get_or_insert_with(Instant::now).elapsed() < MISSING_MAX);
-        declared.extend(looked.subscribers.iter().map(|one| (one.name.clone(), (one.clone(), None))));
-        if declared.len() > looked.subscribers.len() {
+        history.roster.update(&looked.manifests, Instant::now());
+        if !history.roster.deferred.is_empty() {
             *next = NextScan::Soon;
         }
-        self.registry.declared.store(Arc::new(declared.values().map(|(one, _)| one.clone()).collect()));
+        self.registry.declared.store(Arc::new(history.roster.declared()));
     }
 
     /// The candidates among the files of the folder.
@@ -151,9 +146,12 @@ impl Loader {
     ) -> BTreeMap<String, Candidate> {
         let mut candidates = BTreeMap::new();
         for (name, found) in found {
+            if history.roster.deferred.contains(&name) {
+                continue;
+            }
             if history.stamps.get(&name).is_some_and(|before| found.stamps.lost_manifest(before)) {
                 // Without its manifest the plugin would serve another topic and reach nothing.
-                if history.without_manifest.entry(name.clone()).or_insert_with(Instant::now).elapsed() < MISSING_MAX {
+                if history.without_manifest.entry(name.clone()).or_insert_with(Instant::now).elapsed() < GRACE {
                     *next = NextScan::Soon;
                     continue;
                 }
@@ -303,12 +301,17 @@ impl Loader {
     fn gone(&self, history: &mut History, before: &PluginSet, looked: &Look, next: &mut NextScan) -> Vec<String> {
         // A file that is there but cannot be read is not gone.
         let is_skipped = |file: String| looked.skipped.contains_key(&file);
+        // The time of a removed subscriber starts when it stops getting copies, so that it can deliver the last ones.
+        let deferred = &history.roster.deferred;
         let is_there = |name: &str| {
-            looked.found.contains_key(name) || is_skipped(format!("{name}.wasm")) || is_skipped(format!("{name}.toml"))
+            looked.found.contains_key(name)
+                || deferred.contains(name)
+                || is_skipped(format!("{name}.wasm"))
+                || is_skipped(format!("{name}.toml"))
         };
         let mut gone = vec![];
         for name in before.plugins.iter().map(|plugin| &*plugin.version.name).filter(|name| !is_there(name)) {
-            if history.missing.entry(name.into()).or_insert_with(Instant::now).elapsed() < MISSING_MAX {
+            if history.missing.entry(name.into()).or_insert_with(Instant::now).elapsed() < GRACE {
                 *next = NextScan::Soon;
                 continue;
             }

@@ -1,18 +1,16 @@
 use std::collections::BTreeMap;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, Metadata};
 use std::io;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use outboxd_core::{TopicPattern, one_line};
+use outboxd_core::one_line;
 
 use super::builtin::component_of;
-use crate::input;
+use super::file::{MANIFEST_BYTES_MAX, check_name, read_regular, regular};
+use super::manifests::{Flaw, ManifestFile, ManifestRules};
 use crate::plugin::compile::{COMPONENT_BYTES_MAX, Content};
-use crate::plugin::serving::Declared;
 
-/// The host reads no larger manifest. Bytes.
-const MANIFEST_BYTES_MAX: u64 = 1 << 20;
 /// The host reads no larger signature. Bytes.
 const SIGNATURE_BYTES_MAX: u64 = 64 << 10;
 /// The host loads at most this many plugins.
@@ -73,29 +71,34 @@ pub(crate) struct Look {
     pub(crate) skipped: BTreeMap<String, String>,
     /// Manifests whose component is missing.
     pub(crate) lone_manifests: Vec<PathBuf>,
-    /// The subscribers that manifests name, whether their plugins load or not.
-    pub(crate) subscribers: Vec<Declared>,
+    /// All manifests, whether their plugins load or not.
+    pub(crate) manifests: Vec<ManifestFile>,
     /// A file changed while it was read: look again soon.
     pub(crate) unstable: bool,
 }
 
 /// Looks at every plugin of the folder, and reads those with new stamps. It never blocks on a pipe or a device.
-pub(crate) fn look(dir: &Path, known: &BTreeMap<String, Stamps>) -> io::Result<Look> {
+pub(crate) fn look(dir: &Path, known: &BTreeMap<String, Stamps>, rules: &ManifestRules) -> io::Result<Look> {
     let mut look = Look::default();
-    for entry in fs::read_dir(dir)? {
-        let Ok(entry) = entry else {
-            look.unstable = true;
-            continue;
-        };
-        let path = entry.path();
-        look.subscribers.extend(subscriber(&path));
+    // A partial listing is an error, since the rest would seem removed. Listing before reading keeps a file that is
+    // renamed meanwhile from being read under both names.
+    let paths = fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<PathBuf>>>()?;
+    for path in paths {
+        let shown = one_line(&path.file_name().unwrap_or_default().to_string_lossy(), 300);
+        let manifest = rules.read(&path);
+        let flaw = manifest.as_ref().map(|manifest| manifest.flaw.clone());
+        look.manifests.extend(manifest);
         if !is_plugin(&path) {
-            if is_lone_manifest(&path) {
-                look.lone_manifests.push(path);
+            // The manifest of a built-in component is its plugin's only file. As a skipped file, a broken one leaves the
+            // last good version running.
+            match flaw.filter(|_| path.with_extension("wasm").symlink_metadata().is_err()) {
+                Some(Some(Flaw::Invalid(error))) => drop(look.skipped.insert(shown, error)),
+                Some(Some(Flaw::Empty)) => drop(look.skipped.insert(shown, "the file is empty".into())),
+                Some(Some(Flaw::OnlyComments) | None) => look.lone_manifests.push(path),
+                Some(Some(Flaw::Foreign)) | None => {}
             }
             continue;
         }
-        let shown = one_line(&path.file_name().unwrap_or_default().to_string_lossy(), 300);
         let Some(stem) = path.file_stem().and_then(|stem| stem.to_str()) else {
             look.skipped.insert(shown, "its name is not UTF-8".into());
             continue;
@@ -147,33 +150,6 @@ pub fn is_plugin(path: &Path) -> bool {
     }
 }
 
-/// The subscriber that a file declares, if it is a manifest.
-fn subscriber(path: &Path) -> Option<Declared> {
-    let name = path.file_name()?.to_str()?.strip_suffix(".toml").filter(|name| !name.starts_with(['.', '_']))?;
-    check_name(name).ok()?;
-    match read_regular(path, MANIFEST_BYTES_MAX) {
-        Ok(bytes) => Declared::read(name, &String::from_utf8_lossy(&bytes)),
-        Err(_) => (path.is_file() || path.is_symlink()).then(|| Declared::unreadable(name)),
-    }
-}
-
-/// Tells whether a TOML file is a manifest without its component. Other programs may have TOML files in the folder too.
-fn is_lone_manifest(path: &Path) -> bool {
-    let is_named_so = path.extension().is_some_and(|extension| extension == "toml")
-        && path.file_stem().and_then(|stem| stem.to_str()).is_some_and(|stem| !stem.starts_with(['.', '_']));
-    if !is_named_so || path.with_extension("wasm").symlink_metadata().is_ok() {
-        return false;
-    }
-    let text = read_regular(path, MANIFEST_BYTES_MAX).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    let is_of_a_manifest = |line: &str| {
-        let line = line.trim_end();
-        ["topics ", "topics=", "subscribe ", "subscribe="].iter().any(|key| line.starts_with(key))
-            || line == "[grants]"
-            || line == "[settings]"
-    };
-    text.is_some_and(|text| text.lines().any(is_of_a_manifest))
-}
-
 /// The name and content of the plugin in `path`, read as a look at its folder reads it; the error says why it is no
 /// plugin.
 pub(crate) fn read_one(path: &Path) -> Result<(String, Content), String> {
@@ -182,22 +158,6 @@ pub(crate) fn read_one(path: &Path) -> Result<(String, Content), String> {
     let found = read(path, None).map_err(|error| error.to_string())?;
     let content = found.and_then(|found| found.content).ok_or("it changed while it was read; try again")?;
     Ok((name.into(), content))
-}
-
-/// Checks a plugin's name, which is also a topic, a metric label and a word in log lines.
-fn check_name(stem: &str) -> Result<(), String> {
-    match TopicPattern::parse(stem) {
-        Ok(TopicPattern::Exact(_)) => {}
-        Ok(TopicPattern::Prefix(_)) => return Err("its name ends with \"*\"; name topics in the manifest".into()),
-        Err(why) => return Err(why),
-    }
-    let plain = |char: char| char.is_ascii_alphanumeric() || matches!(char, '-' | '_' | '.');
-    if stem.len() > 100 || !stem.chars().all(plain) {
-        return Err(
-            "a plugin's name has at most 100 characters, each of them a-z, A-Z, 0-9, \"-\", \"_\" or \".\"".into()
-        );
-    }
-    Ok(())
 }
 
 /// Reads a plugin. None if it changed meanwhile.
@@ -232,8 +192,9 @@ fn signature_of(component: &Path) -> PathBuf {
 }
 
 fn stamps(path: &Path) -> io::Result<Stamps> {
-    let beside = |part, path: PathBuf| match fs::metadata(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+    let beside = |part, path: PathBuf| match fs::metadata(&path) {
+        // A manifest that is a dangling link was not removed.
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !(part == "manifest" && path.is_symlink()) => Ok(None),
         found => found
             .and_then(regular)
             .map(|meta| Some(Stamp::of(&meta)))
@@ -244,18 +205,6 @@ fn stamps(path: &Path) -> io::Result<Stamps> {
         manifest: beside("manifest", manifest_of(path))?,
         signature: beside("signature", signature_of(path))?,
     })
-}
-
-fn regular(meta: Metadata) -> io::Result<Metadata> {
-    if meta.is_file() { Ok(meta) } else { Err(io::Error::other("it is no regular file")) }
-}
-
-fn read_regular(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    // The file may have become a pipe meanwhile: opening a pipe must not wait, so the type is checked again after it.
-    const O_NONBLOCK: i32 = 0o4000;
-    let file: File = fs::OpenOptions::new().read(true).custom_flags(O_NONBLOCK).open(path)?;
-    regular(file.metadata()?)?;
-    input::file(file, bytes_max)
 }
 
 #[cfg(test)]

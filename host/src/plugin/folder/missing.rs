@@ -2,6 +2,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::look::Look;
+use super::manifests::Flaw;
 
 /// Warnings about files that somebody probably forgot, with absolute paths: a relay that serves nothing looks as
 /// healthy as one that has nothing to do.
@@ -20,6 +21,19 @@ pub(super) fn missing(dir: &Path, looked: &Look) -> BTreeSet<String> {
     missing
 }
 
+/// Warnings about the invalid manifests that get surplus copies.
+pub(super) fn possible_subscribers(looked: &Look) -> impl Iterator<Item = String> {
+    let has_fan_out = looked.manifests.iter().any(|manifest| !manifest.declared.subscriptions.is_empty());
+    let flawed = looked.manifests.iter().filter(|manifest| !matches!(manifest.flaw, None | Some(Flaw::Foreign)));
+    flawed.filter(move |_| has_fan_out).map(|manifest| {
+        let (path, name) = (absolute(&manifest.path), &manifest.declared.name);
+        format!(
+            "the manifest {path:?} is empty or invalid, so it gets a copy of every event that has subscribers, \
+             as \"{name}/TOPIC\"; fix it or remove it"
+        )
+    })
+}
+
 /// The path from the root on: a relative path may lie elsewhere than somebody thinks.
 pub(super) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.into())
@@ -33,7 +47,8 @@ mod tests {
     #[test]
     fn an_empty_folder_and_a_manifest_without_its_component_are_named_by_their_whole_paths() {
         let dir = tempfile::tempdir().expect("a folder");
-        let found = || missing(dir.path(), &look(dir.path(), &Default::default()).expect("readable"));
+        let found =
+            || missing(dir.path(), &look(dir.path(), &Default::default(), &Default::default()).expect("readable"));
         let path = |name: &str| format!("{:?}", dir.path().join(name));
 
         assert!(found().iter().any(|line| line.contains(&format!("{:?}", dir.path()))), "{:?}", found());

@@ -3,15 +3,20 @@
 //! [`watch`] tells when to scan. A scan by the [`loader`] begins with a [`look`] at the files; a manifest may name a [`builtin`] component
 //! instead of one beside it. New contents pass the [`validator`]: [`trust`] admits them, and their [`golden`] messages must come out as they
 //! say. [`swap`] then lets the new plugins serve, all at once. Files that do not serve are listed among the [`problems`].
+//!
+//! Fan-out follows the [`manifests`], not the plugins that have loaded. The [`roster`] decides when a subscription ends.
 
 pub(crate) mod builtin;
+mod file;
 mod golden;
 mod golden_sends;
 mod golden_sequels;
 mod loader;
 mod look;
+mod manifests;
 mod missing;
 mod problems;
+mod roster;
 mod swap;
 mod trust;
 mod validator;
@@ -22,6 +27,7 @@ pub(crate) use golden_sequels::resumed_from;
 pub(crate) use loader::Loader;
 pub use look::is_plugin;
 pub(crate) use look::read_one;
+pub use manifests::{Flaw, ManifestFile, ManifestRules};
 pub(crate) use problems::Problem;
 pub use trust::{MinisignKey, Trust};
 pub use validator::MissingInsert;

@@ -2,19 +2,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use outboxd_core::{RetryPolicy, one_line, planted};
+use outboxd_core::planted;
 use tracing::warn;
 
 use super::golden::read_goldens;
+use super::manifests::ManifestRules;
 use super::trust::Trust;
 use crate::plugin::cache::Cache;
 use crate::plugin::compile::{Content, check_kind};
-use crate::plugin::manifest::{Ceiling, Manifest};
+use crate::plugin::manifest::Manifest;
 use crate::plugin::sandbox::{GuestCode, Sandbox};
 use crate::plugin::serving::Version;
-
-/// The errors of one manifest are cut at this length. Characters.
-const ERRORS_CHARS_MAX: usize = 2000;
 
 /// Asks for the statement that gives the relay's role the right to insert messages. It answers none if the role has it.
 pub type MissingInsert = Arc<dyn Fn() -> BoxFuture<'static, Option<String>> + Send + Sync>;
@@ -24,8 +22,7 @@ pub(crate) struct Validator {
     pub(crate) sandbox: Arc<Sandbox>,
     pub(crate) cache: Arc<Cache>,
     pub(crate) trust: Arc<Trust>,
-    pub(crate) ceiling: Ceiling,
-    pub(crate) default_retry: RetryPolicy,
+    pub(crate) rules: ManifestRules,
     pub(crate) missing_insert: Option<MissingInsert>,
 }
 
@@ -64,11 +61,7 @@ impl Validator {
 
     async fn prepare(&self, name: &str, content: &Content) -> Result<Arc<Version>, String> {
         let text = content.manifest.as_deref().unwrap_or_default();
-        let manifest = Manifest::parse(&format!("{name}.toml"), text, name, &self.ceiling, &self.default_retry)
-            .map_err(|errors| {
-                let all: Vec<_> = errors.iter().map(ToString::to_string).collect();
-                one_line(&all.join("; "), ERRORS_CHARS_MAX)
-            })?;
+        let manifest = self.rules.parse(name, text)?;
         if let (Some(key), Some(ask)) = (manifest.inserts_by(), &self.missing_insert)
             && let Some(grant) = ask().await
         {

@@ -22,6 +22,9 @@ const PERIOD: Duration = Duration::from_secs(30);
 /// The time between two scans if events are missing, incomplete or not wanted.
 const PERIOD_WITHOUT_EVENTS: Duration = Duration::from_secs(2);
 
+/// A requested scan is repeated for at most this long.
+const REQUEST_MAX: Duration = Duration::from_secs(10);
+
 /// The way in which changes in the folder are noticed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Watch {
@@ -35,6 +38,14 @@ pub enum Watch {
 }
 
 impl Loader {
+    /// Scans now. Without a watcher no scan would follow, so this also waits out the grace of a removal.
+    pub(crate) async fn scan_on_request(&self, mode: Watch) {
+        let end = Instant::now() + REQUEST_MAX;
+        while self.scan().await == NextScan::Soon && mode == Watch::Off && Instant::now() < end {
+            sleep_until(Instant::now() + SOON).await;
+        }
+    }
+
     /// Scans whenever the folder may have changed, until `shutdown`.
     pub(crate) async fn watch(&self, mode: Watch, shutdown: CancellationToken) {
         if mode == Watch::Off {

@@ -94,12 +94,9 @@ async fn call(
     let facts = CallFacts { plugin: setup.plugin.clone(), claim: Some(claim.clone()) };
     let id = claim.message.id.to_string();
     let headers: Vec<_> = claim.message.headers.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-    // A subscriber sees the topic that it has subscribed to, so that an owner's code serves unchanged.
-    let topic = &*claim.message.topic;
-    let original = setup.subscriptions.iter().find_map(|subscription| subscription.original(&setup.plugin, topic));
     let message = Message {
         id: &id,
-        topic: original.unwrap_or(topic),
+        topic: setup.shown_topic(&claim.message),
         key: claim.message.key.as_deref(),
         payload: claim.message.payload.as_bytes(),
         headers: &headers,

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outboxd_core::{Claim, Subscription};
+use outboxd_core::{Claim, Message, ORIGINAL_HEADER, Subscription, TopicPattern};
 use tokio_util::sync::CancellationToken;
 use wasmtime::component::ResourceTable;
 use wasmtime::{StoreContextMut, UpdateDeadline};
@@ -40,6 +40,23 @@ pub(crate) struct CallSetup {
     pub(crate) gateway: Arc<Gateway>,
     pub(super) publish: Arc<PublishGrant>,
     pub(super) subscriptions: Vec<Subscription>,
+    pub(super) topics: Vec<TopicPattern>,
+}
+
+impl CallSetup {
+    /// Returns the topic that the handler sees. For a copy that is the original's, so that an owner's code serves a
+    /// subscriber unchanged. A plugin may also take over copies, by naming their topic in `topics`.
+    pub(super) fn shown_topic<'a>(&self, message: &'a Message) -> &'a str {
+        let topic = &*message.topic;
+        let own = self.subscriptions.iter().find_map(|subscription| subscription.original(&self.plugin, topic));
+        let taken_over = || {
+            let (_, original) = topic.split_once('/')?;
+            let handles = self.subscriptions.iter().any(|subscription| subscription.matches(original))
+                || self.topics.iter().any(|pattern| pattern.matches(original));
+            (handles && message.headers.iter().any(|(name, _)| name == ORIGINAL_HEADER)).then_some(original)
+        };
+        own.or_else(taken_over).unwrap_or(topic)
+    }
 }
 
 /// The secrets of the manifest's grant. Signing finds no other.

@@ -62,6 +62,7 @@ impl GuestCode {
                 payload_bytes_max: sandbox.payload_bytes_max,
             }),
             subscriptions: manifest.subscriptions.clone(),
+            topics: manifest.topics.clone(),
         };
         Ok(GuestCode { digest: digest.into(), setup, code, idle: IdleInstances::default(), logged: Mutex::default() })
     }

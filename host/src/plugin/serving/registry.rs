@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::canary::{Canary, CanaryHandler};
 use super::guest::Guest;
-use super::subscribers::{Declared, SPREADER, Spreader, spreading};
+use super::subscribers::{Declared, SPREADER, Spreader, is_disowned, spreading};
 use super::trial::Decision;
 use super::usage::count_reload;
 use super::version::Version;
@@ -60,7 +60,7 @@ impl PluginSet {
 /// The plugins that serve at the moment, and the versions that were sent back.
 pub(crate) struct Registry {
     pub(crate) set: ArcSwap<PluginSet>,
-    /// The subscribers that the folder's manifests name.
+    /// What the folder's manifests ask for.
     pub(crate) declared: ArcSwap<Vec<Declared>>,
     /// Held while a new set is made from the one that serves.
     pub(crate) changing: Mutex<()>,
@@ -70,7 +70,9 @@ pub(crate) struct Registry {
     dir: PathBuf,
     sandbox: Arc<Sandbox>,
     default_concurrency: usize,
-    default_policy: Arc<RetryPolicy>,
+    /// Copying has no attempt limit. A message may have used many attempts under a former owner, and copying fails only
+    /// while the database rejects the copies.
+    spreading_policy: Arc<RetryPolicy>,
 }
 
 impl Registry {
@@ -91,7 +93,7 @@ impl Registry {
             dir,
             sandbox,
             default_concurrency,
-            default_policy: Arc::new(default_policy),
+            spreading_policy: Arc::new(RetryPolicy { max_attempts: u32::MAX, ..default_policy }),
         }
     }
 
@@ -143,7 +145,7 @@ impl Registry {
         Some(Route {
             plugin: SPREADER.into(),
             handler: Arc::new(Spreader(copies)),
-            policy: self.default_policy.clone(),
+            policy: self.spreading_policy.clone(),
             concurrency: self.default_concurrency.max(1),
             order,
             spacing: Duration::ZERO,
@@ -192,8 +194,7 @@ impl Handlers for Registry {
         let serves =
             |plugin: &&Arc<Plugin>| plugin.version.manifest.topics.iter().any(|pattern| pattern.matches(topic));
         let Some(plugin) = set.plugins.iter().find(serves) else { return self.spread(topic, &set) };
-        // A former owner waits for its version that subscribes: the other subscribers would miss what it delivers.
-        if self.declared.load().iter().any(|declared| declared.disowns(&plugin.version.name, topic)) {
+        if is_disowned(&plugin.version.name, topic, &self.declared.load()) {
             return None;
         }
         Some(Route {

@@ -3,65 +3,89 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use outboxd_core::{Claim, FollowUp, OnDead, Order, Outcome, Spreading, Subscription, TopicPattern};
+use outboxd_core::{Claim, FollowUp, Order, Outcome, Spreading, Subscription, TopicPattern};
 
 use super::version::Version;
 use crate::handler::{CallControl, Handled, Handler};
+use crate::plugin::manifest::Manifest;
 
 /// The name under which spreading takes its slots, and stands in metrics. No plugin can have it.
 pub(super) const SPREADER: &str = "(subscribers)";
 
-/// A subscriber by the word of a manifest in the folder. Its plugin may be bad, missing or not loaded yet: its copies
-/// then wait for it, since a message is spread only once.
+/// What a manifest in the folder asks for. Its plugin may be broken, missing or not loaded yet: its copies then wait for
+/// it, since a message is copied only once.
 #[derive(Clone)]
 pub(crate) struct Declared {
     pub(crate) name: String,
-    /// None if they cannot be read.
-    subscriptions: Option<Vec<Subscription>>,
-    order: Order,
+    /// An invalid manifest may have been meant to subscribe to anything. Its other fields are a best guess.
+    pub(crate) is_valid: bool,
+    pub(crate) subscriptions: Vec<Subscription>,
+    /// The topics that it wants to own.
+    pub(crate) topics: Vec<TopicPattern>,
+    pub(crate) order: Order,
 }
 
 impl Declared {
-    /// Reads a manifest whatever its other mistakes are. None if it subscribes to nothing.
-    pub(crate) fn read(name: &str, manifest: &str) -> Option<Declared> {
-        let Ok(table) = manifest.parse::<toml::Table>() else {
-            let subscribes = |line: &str| line.trim_start_matches([' ', '\t', '\u{feff}']).starts_with("subscribe");
-            return manifest.lines().any(subscribes).then(|| Declared::unreadable(name));
-        };
-        let subscription = |value: &toml::Value| TopicPattern::parse(value.as_str()?).ok().map(Subscription);
-        let subscriptions = table.get("subscribe")?.as_array().and_then(|all| all.iter().map(subscription).collect());
-        let is_ordered = table.get("ordered").is_some_and(|ordered| ordered.as_bool() != Some(false));
-        let skips = table.get("on_dead").and_then(toml::Value::as_str) == Some("skip");
-        let on_dead = if skips { OnDead::Skip } else { OnDead::Block };
-        let order = if is_ordered { Order::ByKey { on_dead } } else { Order::None };
-        Some(Declared { name: name.into(), subscriptions, order })
+    pub(crate) fn of(name: &str, manifest: &Manifest) -> Declared {
+        let (subscriptions, topics) = (manifest.subscriptions.clone(), manifest.topics.clone());
+        Declared { name: name.into(), is_valid: true, subscriptions, topics, order: manifest.order }
     }
 
-    /// Tells whether this manifest ends the ownership of `plugin`, by subscribing to the topic instead.
-    pub(super) fn disowns(&self, plugin: &str, topic: &str) -> bool {
-        self.name == plugin && self.subscriptions.iter().flatten().any(|subscription| subscription.matches(topic))
+    pub(crate) fn may_subscribe(&self) -> bool {
+        !self.is_valid || !self.subscriptions.is_empty()
     }
 
-    /// A manifest that may subscribe to anything, in order.
-    pub(crate) fn unreadable(name: &str) -> Declared {
-        Declared { name: name.into(), subscriptions: None, order: Order::ByKey { on_dead: OnDead::Block } }
+    pub(crate) fn keeps_subscriptions_of(&self, earlier: &Declared) -> bool {
+        earlier.subscriptions.iter().all(|subscription| self.subscriptions.contains(subscription))
+    }
+
+    /// Fills in what an invalid manifest does not tell, from its earlier content.
+    pub(crate) fn inherit(&mut self, earlier: &Declared) {
+        if self.subscriptions.is_empty() {
+            self.subscriptions.clone_from(&earlier.subscriptions);
+        }
+        if self.order == Order::None {
+            self.order = earlier.order;
+        }
+    }
+
+    fn subscribes_to(&self, topic: &str) -> bool {
+        self.subscriptions.iter().any(|subscription| subscription.matches(topic))
+    }
+
+    /// Returns the order of its copies of `topic`, or None if it gets none.
+    fn wants(&self, topic: &str) -> Option<Order> {
+        if self.is_valid {
+            // A plugin that claims a topic with subscribers is rejected, and is told to subscribe as well.
+            let claims = self.topics.iter().any(|pattern| pattern.matches(topic));
+            return (claims || self.subscribes_to(topic)).then_some(self.order);
+        }
+        // A surplus copy can be discarded, but a missing one cannot be made later.
+        let is_surplus = !self.subscriptions.is_empty() && !self.subscribes_to(topic);
+        Some(if is_surplus { Order::None } else { self.order })
     }
 }
 
-/// The spreading of a topic, if a version that serves subscribes to it.
+/// Returns whether the running version of `owner` must stop delivering `topic`, because its manifest is being changed to
+/// a subscription. The other subscribers would miss what it delivers.
+pub(super) fn is_disowned(owner: &str, topic: &str, declared: &[Declared]) -> bool {
+    declared.iter().find(|own| own.name == owner).is_some_and(|own| {
+        own.subscribes_to(topic) || (!own.is_valid && declared.iter().any(|other| other.subscribes_to(topic)))
+    })
+}
+
+/// Returns the copies of a topic's messages, if a version that serves subscribes to it. Until one does, they wait.
 pub(super) fn spreading(topic: &str, serving: &[&Version], declared: &[Declared]) -> Option<Spreading> {
-    let wants = |subscriptions: &[Subscription]| subscriptions.iter().any(|subscription| subscription.matches(topic));
-    let mut present = serving.iter().filter(|version| wants(&version.manifest.subscriptions)).peekable();
+    // A version whose manifest was removed or renamed only delivers the copies that it has.
+    let subscribes = |version: &&&Version| {
+        version.manifest.subscriptions.iter().any(|subscription| subscription.matches(topic))
+            && declared.iter().any(|declared| *declared.name == *version.name)
+    };
+    let mut present = serving.iter().filter(subscribes).peekable();
     present.peek()?;
-    let awaited = declared.iter().filter(|declared| match &declared.subscriptions {
-        Some(subscriptions) => wants(subscriptions),
-        // A copy too many can be discarded, and a missing one cannot be made later.
-        None => {
-            serving.iter().all(|version| *version.name != *declared.name || version.manifest.subscriptions.is_empty())
-        }
-    });
     let present = present.map(|version| (&*version.name, version.manifest.order));
-    Some(Spreading::to(present.chain(awaited.map(|declared| (&*declared.name, declared.order))), topic))
+    let awaited = declared.iter().filter_map(|declared| Some((&*declared.name, declared.wants(topic)?)));
+    Some(Spreading::to(present.chain(awaited), topic))
 }
 
 /// Delivers a message by publishing its copies.

@@ -1,0 +1,88 @@
+//! Examines the manifests in the plugins folder, and the topics that they leave without a plugin.
+
+use std::fs;
+use std::path::PathBuf;
+
+use outboxd_store::{Finding, TopicStats};
+
+use crate::config::Config;
+use crate::input::{self, SETTINGS_BYTES_MAX};
+use crate::operator::orphans;
+use crate::plugin::{self, Flaw, Manifest, ManifestFile, ManifestRules};
+
+/// At most this many topics of copies get a finding of their own.
+const ORPHANS_MAX: usize = 20;
+
+/// The plugins folder as a relay without a cache would load it.
+pub struct Folder {
+    /// The valid manifests that have a component.
+    pub plugins: Vec<Manifest>,
+    files: Vec<ManifestFile>,
+    /// Without a folder, the relay runs elsewhere.
+    exists: bool,
+}
+
+impl Folder {
+    pub fn read(config: &Config) -> Folder {
+        let rules = ManifestRules { ceiling: config.ceiling.clone(), default_retry: config.retry.clone() };
+        let entries = fs::read_dir(&config.plugins).into_iter().flatten();
+        let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
+        paths.sort();
+        let plugins = paths.iter().filter(|path| plugin::is_plugin(path)).filter_map(|component| {
+            let name = component.file_stem()?.to_str().filter(|name| !name.starts_with(['.', '_']))?;
+            let file = component.with_extension("toml");
+            let text = if file.is_file() { input::text_file(file, SETTINGS_BYTES_MAX).ok()? } else { String::new() };
+            rules.parse(name, &text).ok()
+        });
+        let files = paths.iter().filter_map(|path| rules.read(path)).filter(|file| file.flaw != Some(Flaw::Foreign));
+        Folder { plugins: plugins.collect(), files: files.collect(), exists: config.plugins.is_dir() }
+    }
+
+    /// Returns whether a plugin owns the topic or subscribes to it.
+    pub fn routes(&self, topic: &str) -> bool {
+        let handles = |manifest: &Manifest| {
+            manifest.topics.iter().any(|pattern| pattern.matches(topic))
+                || manifest.subscriptions.iter().any(|subscription| subscription.matches(topic))
+        };
+        !self.exists || self.plugins.iter().any(handles)
+    }
+
+    /// A manifest is rejected if it has a mistake or asks for more than `[sandbox]` allows.
+    pub fn validity(&self) -> Finding {
+        const CHECK: &str = "manifests";
+        const SURPLUS: &str = "gets a copy of every event that has subscribers";
+        let has_fan_out = self.plugins.iter().any(|manifest| !manifest.subscriptions.is_empty());
+        let (mut invalid, mut empty) = (vec![], vec![]);
+        for file in &self.files {
+            match &file.flaw {
+                Some(Flaw::Invalid(error)) => invalid.push(error.clone()),
+                Some(_) if has_fan_out => empty.push(format!("{:?} has no keys", file.path)),
+                _ => {}
+            }
+        }
+        if !invalid.is_empty() {
+            let surplus = if has_fan_out { format!(", and until then it {SURPLUS}") } else { String::new() };
+            let advice = format!("correct it: a relay does not load that plugin{surplus}");
+            return Finding::fail(CHECK, [invalid, empty].concat().join("; "), advice);
+        }
+        match empty.is_empty() {
+            true => Finding::ok(CHECK, "all are valid"),
+            false => Finding::warn(CHECK, empty.join("; "), format!("complete or remove it: until then it {SURPLUS}")),
+        }
+    }
+
+    /// Reports the subscribers' copies that no plugin handles.
+    pub fn orphans(&self, topics: &[TopicStats]) -> Vec<Finding> {
+        let lacks_component =
+            |file: &ManifestFile| !plugin::is_plugin(&file.path) && !file.path.with_extension("wasm").exists();
+        let broken = self.files.iter().filter(|file| file.flaw.is_some() || lacks_component(file));
+        let broken: Vec<String> = broken.map(|file| file.name().to_owned()).collect();
+        let found = orphans::find(topics, |topic| self.routes(topic), &broken);
+        let findings = found.iter().take(ORPHANS_MAX).map(|orphans| {
+            let advice =
+                format!("to deliver them, {}; to drop them, run: {}", orphans.to_deliver(), orphans.to_discard());
+            Finding::warn("copies", orphans.problem(), advice)
+        });
+        findings.collect()
+    }
+}

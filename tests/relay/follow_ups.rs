@@ -68,6 +68,28 @@ fn a_success_publishes_and_nothing_else_does(stage: Stage) {
     assert_eq!(next["headers"], json!({ "from": "verbs", "outboxd-cause": ids[2], "outboxd-hops": "1" }));
 }
 
+#[test]
+fn messages_that_exceed_a_limit_of_follow_ups_or_checkpoints_do_not_park_the_plugin_but_a_missing_grant_does() {
+    let stage = Stage::sqlite();
+    install_publisher(&stage, "limits.publishes = 2\nlimits.concurrency = 1\nretry.max_attempts = 1");
+    let too_large = [
+        json!({ "do": "publish", "times": 3 }),
+        json!({ "do": "publish", "bytes": 1 << 20 }),
+        json!({ "do": "save", "bytes": 65_537 }),
+    ];
+    let payloads: Vec<_> = too_large.iter().flat_map(|payload| vec![payload.to_string(); 3]).collect();
+    stage.publish_lines("verbs", &payloads);
+    let small = stage.publish("verbs", r#"{"do": "publish"}"#);
+
+    stage.outboxd(&["run", "--once"]).ok();
+    let ungranted = stage.publish("verbs", r#"{"do": "publish", "topic": "other"}"#);
+    stage.outboxd(&["run", "--once"]).ok();
+
+    assert_eq!(messages(&stage, "verbs").iter().filter(|message| message["state"] == "dead").count(), 9);
+    assert_eq!(stage.show(&small)["state"], "delivered");
+    assert_eq!(stage.show(&ungranted)["state"], "pending");
+}
+
 fn a_loop_ends_at_its_limit_of_hops(stage: Stage) {
     install_publisher(&stage, "limits.hops = 3");
     stage.publish("verbs", r#"{"do": "loop"}"#);

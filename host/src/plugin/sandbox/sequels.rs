@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_core::{CHECKPOINT_BYTES_MAX, Checkpoint, Draft, Message, TopicPattern, one_line};
+use serde::de::IgnoredAny;
 
 use super::bindings::outboxd::plugin::outbox::NewMessage;
 use crate::handler::{CheckpointError, Checkpoints};
@@ -27,8 +28,12 @@ pub(super) struct PublishGrant {
 /// The host's reason to end a call amid `publish`, `save` or `saved`.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Halt {
+    /// The handler or its manifest is wrong.
     #[error("{0}")]
     Denied(String),
+    /// This message leads to more than a limit allows. Other messages may pass.
+    #[error("{0}")]
+    OverLimit(String),
     /// The chain of follow-ups is too long, and stays so in every attempt.
     #[error("{0}")]
     TooManyHops(String),
@@ -68,42 +73,47 @@ impl Sequels {
     /// Checks a follow-up of `cause`, and keeps it for the settle.
     pub(super) fn publish(&mut self, message: NewMessage, cause: &Message, grant: &PublishGrant) -> Result<(), Halt> {
         let shown = one_line(&message.topic, 100);
-        let told = |why: String| format!("cannot publish to topic {shown:?}: {why}");
-        let draft = self.admit(message, grant).map_err(|why| Halt::Denied(told(why)))?;
-        self.drafts.push(draft.caused_by(cause, grant.limits.hops).map_err(|why| Halt::TooManyHops(told(why)))?);
+        let told = |why: &str| format!("cannot publish to topic {shown:?}: {why}");
+        let (denied, over_limit) = (|why: &str| Halt::Denied(told(why)), |why: &str| Halt::OverLimit(told(why)));
+        let NewMessage { topic, key, payload, headers, delay_ms } = message;
+        if !grant.topics.iter().any(|granted| granted.matches(&topic)) {
+            return Err(denied("it is not granted; add it to [grants] publish in the manifest"));
+        }
+        if self.drafts.len() >= grant.limits.publishes as usize {
+            let why = format!("a call publishes at most {} messages (limits.publishes)", grant.limits.publishes);
+            return Err(if self.drafts.is_empty() { denied(&why) } else { over_limit(&why) });
+        }
+        let payload = String::from_utf8(payload).map_err(|_| denied("the payload is not JSON: it is not UTF-8"))?;
+        let (headers, delay) = (headers.into_iter().collect(), Duration::from_millis(delay_ms));
+        let draft = Draft { topic, key, payload, headers, delay };
+        if let Err(why) = draft.check(grant.payload_bytes_max) {
+            // These two point to a bug in the handler, not to the data that it was given.
+            let is_malformed = draft.topic.is_empty() || serde_json::from_str::<IgnoredAny>(&draft.payload).is_err();
+            return Err(if is_malformed { denied(&why) } else { over_limit(&why) });
+        }
+        self.drafts_bytes += draft.bytes() as u64;
+        if self.drafts_bytes > grant.payload_bytes_max.saturating_mul(PAYLOADS_MAX) {
+            let why = format!("the messages of one call are together at most {PAYLOADS_MAX} times payload_max");
+            return Err(over_limit(&why));
+        }
+        self.drafts.push(draft.caused_by(cause, grant.limits.hops).map_err(|why| Halt::TooManyHops(told(&why)))?);
         Ok(())
     }
 
-    fn admit(&mut self, message: NewMessage, grant: &PublishGrant) -> Result<Draft, String> {
-        let NewMessage { topic, key, payload, headers, delay_ms } = message;
-        if !grant.topics.iter().any(|granted| granted.matches(&topic)) {
-            return Err("it is not granted; add it to [grants] publish in the manifest".into());
-        }
-        if self.drafts.len() >= grant.limits.publishes as usize {
-            return Err(format!("a call publishes at most {} messages (limits.publishes)", grant.limits.publishes));
-        }
-        let payload = String::from_utf8(payload).map_err(|_| "the payload is not JSON: it is not UTF-8")?;
-        let (headers, delay) = (headers.into_iter().collect(), Duration::from_millis(delay_ms));
-        let draft = Draft { topic, key, payload, headers, delay };
-        draft.check(grant.payload_bytes_max)?;
-        self.drafts_bytes += draft.bytes() as u64;
-        if self.drafts_bytes > grant.payload_bytes_max.saturating_mul(PAYLOADS_MAX) {
-            return Err(format!("the messages of one call are together at most {PAYLOADS_MAX} times payload_max"));
-        }
-        Ok(draft)
-    }
-
     pub(super) async fn save(&mut self, bytes: Vec<u8>) -> Result<(), Halt> {
-        let denied = |why: String| Err(Halt::Denied(format!("cannot save a checkpoint: {why}")));
+        let told = |why: &str| format!("cannot save a checkpoint: {why}");
+        let over_limit = |why: String| Err(Halt::OverLimit(told(&why)));
         if bytes.len() > CHECKPOINT_BYTES_MAX {
-            return denied(format!("it has {} bytes; at most {CHECKPOINT_BYTES_MAX} fit", bytes.len()));
+            return over_limit(format!("it has {} bytes; at most {CHECKPOINT_BYTES_MAX} fit", bytes.len()));
         }
         if !self.drafts.is_empty() {
-            return denied("a later attempt would skip the publish before it; publish after the last save".into());
+            return Err(Halt::Denied(told(
+                "a later attempt would skip the publish before it; publish after the last save",
+            )));
         }
         self.saves += 1;
         if self.saves > SAVES_MAX {
-            return denied(format!("a call saves at most {SAVES_MAX} times; answer with a retry to go on"));
+            return over_limit(format!("a call saves at most {SAVES_MAX} times; answer with a retry to go on"));
         }
         let Some(next) = Checkpoint::after(self.checkpoint.as_ref(), bytes) else { return Ok(()) };
         if let Some(outbox) = &self.outbox {

@@ -112,6 +112,7 @@ fn failed(error: &wasmtime::Error, seen: &Observations, limits: &Limits) -> Verd
         let error = halt.to_string();
         return match halt {
             Halt::Denied(_) => plugin_fault(Reason::Denied, seen, error),
+            Halt::OverLimit(_) => without_evidence(plugin_fault(Reason::Denied, seen, error).outcome),
             Halt::TooManyHops(_) => without_evidence(Outcome::Refused { reason: Reason::Denied, error }),
             Halt::Unavailable(_) => host_fault(Reason::Overload, error),
             Halt::LeaseLost => interrupted(),

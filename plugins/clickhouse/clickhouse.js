@@ -17,9 +17,20 @@ export function handle(message) {
 
   const code = exceptionOf(answer);
   // An insert is answered with an empty body. An exception may follow a status of 200, if the answer had begun before it.
-  if (answer.status === 200 && code === undefined && answer.text.trim() === '') return;
+  if (answer.status === 200 && code === undefined && answer.text.trim() === '') return requireComplete(answer);
   const reason = `ClickHouse answered ${answer.status}: ${answer.text.slice(0, 300).trim()}`;
   throw ROW_IS_WRONG.has(Number(code)) ? cancel(reason) : retry(reason, answer.retryAfterMs);
+}
+
+/**
+ * An empty body confirms the insert only if it is complete and comes from ClickHouse.
+ * @param {import('../templates/js/outboxd.ts').Answer} answer
+ */
+function requireComplete({ headers }) {
+  if (headers.some(([name]) => name === 'outboxd-cut')) throw retry('ClickHouse responded 200, but the response is incomplete');
+  if (!headers.some(([name]) => name.startsWith('x-clickhouse-'))) {
+    throw retry('the response 200 has no X-ClickHouse-* header: check `url`, and let proxies pass these headers on');
+  }
 }
 
 /** @param {string} table */
@@ -28,6 +39,11 @@ function insert(table) {
     // ISO 8601, as JSON writers write times, beside ClickHouse's own form.
     date_time_input_format: "'best_effort'",
     input_format_skip_unknown_fields: settingOf('skip_unknown_fields') === 'true' ? 1 : 0,
+    // A user's profile may allow errors. ClickHouse would then skip the row and respond 200.
+    input_format_allow_errors_num: 0,
+    input_format_allow_errors_ratio: 0,
+    // A Distributed table would respond before a shard has accepted the row.
+    insert_distributed_sync: 1,
     // For users with `async_insert`: an answer once the row is stored, and no second row for a message that comes again.
     wait_for_async_insert: 1,
     async_insert_deduplicate: 1,

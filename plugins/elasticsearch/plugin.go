@@ -73,6 +73,7 @@ func withTime(document []byte, field string, at time.Time, isEmpty bool) []byte 
 // said holds the fields of an answer's body.
 type said struct {
 	Status int
+	Result string
 	Error  struct{ Type, Reason string }
 	// A data stream may keep documents that do not fit, apart from the others, and answer 201.
 	FailureStore string `json:"failure_store"`
@@ -107,7 +108,12 @@ func judge(answer outboxd.Answer) error {
 	switch {
 	case said.FailureStore == "used":
 		return outboxd.Cancel("the document does not fit the data stream, which has put it into its failure store: %s", answer.Body)
-	case said.Status < 300, said.Status == 409 && said.Error.Type == "version_conflict_engine_exception":
+	// "noop" means that an ingest pipeline dropped the document on purpose.
+	case said.Status < 300 && (said.Result == "created" || said.Result == "noop"):
+		return nil
+	case said.Status < 300:
+		return outboxd.Retry(0, "Elasticsearch responded %d without confirming the document: %s", said.Status, answer.Body)
+	case said.Status == 409 && said.Error.Type == "version_conflict_engine_exception":
 		return nil
 	case said.Status == 413, said.Status == 400 && isOfTheDocument(said.Error.Type, said.Error.Reason):
 		return outboxd.Cancel("Elasticsearch answered %d: %s", said.Status, answer.Body)

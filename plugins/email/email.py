@@ -65,12 +65,14 @@ def read(payload: bytes) -> dict:
 
 def judge(response: http.Response) -> None:
     """Decides by the error's name in the body, https://resend.com/docs/api-reference/errors, and else by the status."""
-    said = error_of(response.body)
+    said = fields_of(response.body)
     name, text = str(said.get("name", "")), str(said.get("message", ""))
     # An error may come with a status of success, as by way of a proxy.
     status = max(response.status, said["statusCode"] if isinstance(said.get("statusCode"), int) else 0)
     if 200 <= status < 300:
-        return
+        if isinstance(said.get("id"), str) and said["id"]:
+            return
+        raise retry(f"the mail service responded {status} without the email's ID: {response.body[:200].decode(errors='replace')}")
     reason = f"the mail service answered {status}: {response.body[:200].decode(errors='replace')}"
     if name in ("daily_quota_exceeded", "monthly_quota_exceeded"):
         raise retry(reason, QUOTA_PAUSE_MS)
@@ -84,8 +86,8 @@ def judge(response: http.Response) -> None:
     raise retry(reason, int(wait) * 1000 if wait.isdecimal() and len(wait) < 7 else None)
 
 
-def error_of(body: bytes) -> dict[str, object]:
-    """The fields of the answer: `name`, `message` and `statusCode` if it is an error of Resend."""
+def fields_of(body: bytes) -> dict[str, object]:
+    """The fields of Resend's response: `id`, or for an error `name`, `message` and `statusCode`."""
     try:
         said = json.loads(body)
     except ValueError:

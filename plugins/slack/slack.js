@@ -23,24 +23,24 @@ export function handle(message) {
   const error = errorOf(answer);
   if (error === undefined) return;
 
-  const reason = `Slack answered ${answer.status}: ${answer.text.slice(0, 200)}`;
+  const reason = `Slack answered ${answer.status}: ${answer.text.slice(0, 200) || 'an empty body instead of "ok"'}`;
   throw TEXT_IS_WRONG.has(error) ? cancel(reason) : retry(reason, answer.retryAfterMs);
 }
 
 /**
- * Slack's name for the error, if there was one. A webhook sends it as plain text. Slack's other addresses answer 200 whatever
- * happened, and send it in JSON.
+ * Slack's name for the error, or nothing if Slack confirmed the post. A webhook responds in plain text. Slack's other addresses
+ * respond 200 whatever happened, in JSON. A 200 without `ok` may come from a proxy or a wrong URL.
  * @param {import('../templates/js/outboxd.ts').Answer} answer
  * @returns {string | undefined}
  */
 function errorOf({ status, text }) {
   const isOk = status >= 200 && status < 300;
-  if (!text.startsWith('{')) return isOk ? undefined : text.trim();
   try {
-    const { ok, error } = JSON.parse(text);
-    return isOk && ok !== false ? undefined : String(error);
+    // Rocket.Chat accepts Slack's requests, and confirms them with `success`.
+    const { ok, success, error } = JSON.parse(text);
+    return isOk && (ok ?? success) === true ? undefined : String(error);
   } catch {
-    return isOk ? undefined : text;
+    return isOk && text.trim() === 'ok' ? undefined : text.trim();
   }
 }
 
@@ -56,13 +56,26 @@ function fill(template, message) {
   let json;
   /** @param {string} path */
   const field = (path) => {
-    json ??= jsonOf(message);
+    json ??= exactJsonOf(message);
     return path.split('.').reduce((inner, name) => inner?.[name], json);
   };
   return template.replace(/\{([^{}]+)\}/g, (_, path) => {
     const value = Object.hasOwn(own, path) ? own[path] : field(path);
     return escaped(typeof value === 'object' && value ? JSON.stringify(value) : String(value ?? ''));
   });
+}
+
+/**
+ * The payload, with numbers of 16 or more digits as strings: `JSON.parse` would round a 64-bit ID.
+ * @param {import('../templates/js/outboxd.ts').Message} message
+ */
+function exactJsonOf(message) {
+  const json = jsonOf(message);
+  const text = new TextDecoder().decode(message.payload);
+  const long = /[\d.]{16}/;
+  if (!long.test(text)) return json;
+  const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+  return JSON.parse(text.replace(stringOrNumber, (token) => (token[0] !== '"' && long.test(token) ? `"${token}"` : token)));
 }
 
 /**

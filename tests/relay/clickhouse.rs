@@ -108,7 +108,7 @@ fn stage_for(engine: &Arc<ClickHouse>) -> Option<(Stage, Receiver)> {
     let stored = Mutex::new(HashSet::new());
     receiver.answer(move |received| match engine.ask(&received.path, &String::from_utf8_lossy(&received.body)) {
         Ok(_) if lock(&stored).insert(received.path.clone()) => Answer::status(502),
-        Ok(text) => Answer::status(200).body(text),
+        Ok(text) => Answer::status(200).header("x-clickhouse-query-id", "7").body(text),
         Err(exception) => Answer::status(400).body(exception),
     });
     let stage = Stage::sqlite();
@@ -156,6 +156,8 @@ fn rows_are_stored_once_also_where_inserts_are_collected() {
 fn a_row_that_does_not_fit_its_table_is_dead_with_the_reason() {
     let Some(engine) = ClickHouse::start(true) else { return };
     let Some((stage, _receiver)) = stage_for(&engine) else { return };
+    // With this in its profile, a user's wrong rows would be skipped without an error.
+    engine.ask("/", "set input_format_allow_errors_num = 10, input_format_allow_errors_ratio = 1").expect("settings");
     let ids = stage.publish_lines("events.order", &rows(&WRONG));
     let _relay = stage.relay_in(&[("CLICKHOUSE_KEY", "secret")]);
 

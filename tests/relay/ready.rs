@@ -103,7 +103,7 @@ fn slack() {
     assert_eq!(loads("slack", &component, &[("SLACK_URL", "https://hooks.slack.com/services/T000/B000/XXXX")]), Ok(()));
 
     let receiver = Receiver::start();
-    receiver.script([Answer::status(500).body("rollup_error")]);
+    receiver.script([Answer::status(500).body("rollup_error"), Answer::status(200).body("ok")]);
     let stage = Stage::sqlite();
     stage.configure("[secrets]\nSLACK_URL = { env = \"SLACK_URL\" }");
     let manifest = std::fs::read_to_string(plugins().join("slack/slack.toml")).expect("a manifest");
@@ -121,6 +121,7 @@ fn slack() {
 
 /// Answers the request that slack makes of a message without a key, with the setting `text`.
 fn slack_says(component: &Path, receiver: &Receiver, text: &str, payload: &[u8]) -> Invoked {
+    receiver.answer(|_| Answer::status(200).body("ok"));
     let target = receiver.url("");
     let manifest = format!(
         "topics = [\"alerts.*\"]\n[grants]\nhosts = [\"{target}\"]\n[settings]\nurl = \"{target}/\"\ntext = \"{text}\"\n"
@@ -197,7 +198,7 @@ fn elasticsearch() {
     assert_eq!(loads("elasticsearch", &component, &[("SEARCH_KEY", "a2V5")]), Ok(()));
 
     let receiver = Receiver::start();
-    receiver.script([Answer::status(503), Answer::status(201)]);
+    receiver.script([Answer::status(503), Answer::status(201).body(r#"{"result": "created"}"#)]);
     let stage = Stage::sqlite();
     stage.configure("[secrets]\nSEARCH_KEY = { env = \"SEARCH_KEY\" }");
     let manifest = include_str!("../../plugins/elasticsearch/elasticsearch.toml");
@@ -219,7 +220,7 @@ fn email() {
     assert_eq!(loads("email", &component, &[("RESEND_KEY", "re_123")]), Ok(()));
 
     let receiver = Receiver::start();
-    receiver.script([Answer::status(500).body("internal_server_error")]);
+    receiver.script([Answer::status(500).body("internal_server_error"), Answer::status(200).body(r#"{"id": "7"}"#)]);
     let stage = Stage::sqlite();
     stage.configure("[secrets]\nRESEND_KEY = { env = \"RESEND_KEY\" }");
     let manifest = std::fs::read_to_string(plugins().join("email/email.toml")).expect("a manifest");

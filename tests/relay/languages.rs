@@ -77,6 +77,8 @@ const JS_MISTAKES: &[(&str, &str, &str)] = &[
     ("forget-a-send", "retry", "denied: "),
     ("misspell-an-option", "fault", "unknown option \"delay\"; known: key, headers, delayMs"),
     ("save-a-promise", "fault", "the checkpoint is a promise: write `await` before it"),
+    ("publish-a-map", "fault", "the payload contains a Map, which JSON would turn into {}"),
+    ("post-a-set", "fault", "the body contains a Set, which JSON would turn into {}"),
     ("import-contract-1.0", "cancel", "time is left: true"),
 ];
 

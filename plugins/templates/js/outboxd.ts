@@ -3,6 +3,7 @@ import { get as settingOf } from 'wasi:config/store@0.2.0-rc.1';
 import { log as logLine } from 'wasi:logging/logging@0.1.0-draft';
 import { cancel, noAnswer, retry } from './runtime/answers.ts';
 import { exchange, retryAfterMs } from './runtime/http.ts';
+import { stringify } from './runtime/messages.ts';
 
 export type { Failure } from './runtime/answers.ts';
 export type { PublishOptions, SendOptions } from './runtime/messages.ts';
@@ -72,7 +73,7 @@ export function get(url: string, headers?: Headers): Answer {
 /** POSTs a value as JSON. */
 export function post(url: string, value: unknown, headers?: Headers): Answer {
   const isTyped = Object.keys(headers ?? {}).some((name) => name.toLowerCase() === 'content-type');
-  return request('POST', url, isTyped ? headers : { 'content-type': 'application/json', ...headers }, JSON.stringify(value));
+  return request('POST', url, isTyped ? headers : { 'content-type': 'application/json', ...headers }, stringify('body', value));
 }
 
 /**

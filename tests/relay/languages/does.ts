@@ -33,6 +33,8 @@ const works: Record<string, (message: Message) => unknown> = {
   'forget-a-send': () => void Promise.resolve().then(() => sendToBroker('events', 'elsewhere', 'text')),
   'misspell-an-option': () => publish('mail.copy', {}, { delay: 5 } as object),
   'save-a-promise': () => save(Promise.resolve(7)),
+  'publish-a-map': () => publish('mail.copy', { totals: new Map([['net', 7]]) }),
+  'post-a-set': () => post(setting('url'), new Set([7])),
   'import-contract-1.0': () => cancel(`time is left: ${deadlineMs() > 0}`),
   'return-a-cancel': () => cancel('no order'),
   'return-a-retry': () => retry('not now', 10),

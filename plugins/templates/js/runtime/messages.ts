@@ -92,9 +92,21 @@ function bytesOf(what: string, value: unknown): Uint8Array {
 
 function json(what: string, value: unknown): Uint8Array {
   if (value instanceof Promise) throw new TypeError(`the ${what} is a promise: write \`await\` before it`);
-  const text: string | undefined = JSON.stringify(value);
+  const text = stringify(what, value);
   if (text === undefined) throw new TypeError(`the ${what} is of type ${typeof value}, which JSON cannot hold`);
   return new TextEncoder().encode(text);
+}
+
+/** `JSON.stringify`, except that it rejects the values whose content it would replace by `{}`. */
+export function stringify(what: string, value: unknown): string | undefined {
+  const text: string | undefined = JSON.stringify(value);
+  // A replacer is slow, and most texts need none.
+  if (!text?.includes('{}')) return text;
+  return JSON.stringify(value, (_, inner: unknown) => {
+    const lost = [Map, Set, Promise].find((kind) => inner instanceof kind);
+    if (lost) throw new TypeError(`the ${what} contains a ${lost.name}, which JSON would turn into {}: convert it first`);
+    return inner;
+  });
 }
 
 function textOf(value: string | number | undefined): string | undefined {

@@ -80,7 +80,6 @@ fn mistakes() -> Vec<Mistake> {
 #[tokio::test]
 async fn a_manifest_with_any_mistake_gets_every_copy_and_delays_nobody() {
     let (dir, mistakes) = (folder(), mistakes());
-    put(dir.path(), "lake", ORDERS);
     let mut names = vec!["lake".to_owned()];
     for (number, mistake) in mistakes.iter().enumerate() {
         for name in [format!("alone{number}"), format!("beside{number}")] {

@@ -51,6 +51,14 @@ impl Swap {
             let candidate = |at: &usize| candidates.get(&*plugins[*at].version.name);
             let is_new = |at: &usize| candidate(at).is_some_and(|candidate| candidate.past == Past::IsNew);
             let mut losers: Vec<usize> = [j, i].into_iter().filter(is_new).collect();
+            // An empty manifest claims the topic of its name, but may only be half saved. It must not hold up the other.
+            let is_empty = |at: &usize| {
+                let manifest = candidate(at).and_then(|candidate| candidate.content.as_ref()?.manifest.as_deref());
+                manifest.is_some_and(|text| text.trim().is_empty())
+            };
+            if losers.iter().any(is_empty) {
+                losers.retain(is_empty);
+            }
             if losers.is_empty() {
                 // Both have served, at different times: the one that serves now stays. Each round drops a plugin, so
                 // the loop ends.

@@ -149,6 +149,21 @@ fn assert_nothing_leaks(secrets: &[String], tokens: &[String], paddings: &[usize
 }
 
 #[test]
+fn a_mistyped_database_url_does_not_show_its_password() {
+    let stage = Stage::sqlite();
+    for args in [
+        &["stats", "postgres://shop:canary-1@db/shop"][..],
+        &["stats", "--database", "postgres://shop@127.0.0.1:1/shop?pass=canary-1"],
+        &["run", "--check", "--database", "host=db user=shop password=canary-1"],
+        &["stats", "--database", "shop:canary-1@tcp(db)/shop"],
+    ] {
+        let shown = printed(&stage, args);
+
+        assert!(!shown.is_empty() && !shown.contains("canary"), "{args:?}: {shown}");
+    }
+}
+
+#[test]
 fn a_token_that_a_handler_fetches_is_not_kept() {
     let (stage, target) = (Stage::sqlite(), Receiver::start());
     target.answer(|_| Answer::status(200).body(r#"{"access_token":"canary-1234","token_type":"bearer"}"#));

@@ -28,7 +28,18 @@ pub struct Cli {
 /// set.
 pub fn parse() -> Cli {
     let command = without_empty_variables(Cli::command());
-    Cli::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
+    command.try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)).unwrap_or_else(|error| exit(&error))
+}
+
+/// Prints help or a usage error. The error quotes an argument, which may be a URL with credentials.
+fn exit(error: &clap::Error) -> ! {
+    let text = error.to_string();
+    let redacted = crate::redact::text_with_urls(&text);
+    if !error.use_stderr() || redacted == text {
+        error.exit();
+    }
+    crate::process::logging::say_at("ERROR", redacted.trim_end());
+    std::process::exit(error.exit_code())
 }
 
 fn without_empty_variables(command: clap::Command) -> clap::Command {

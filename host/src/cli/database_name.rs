@@ -33,13 +33,13 @@ pub fn passwords(url: &str) -> Vec<Range<usize>> {
     // The last `@` counts, since an unescaped password may contain any other character, even `/` and `?`.
     let in_userinfo =
         url[start..].rfind('@').and_then(|at| Some(start + url[start..start + at].find(':')? + 1..start + at));
-    let lower = url.to_ascii_lowercase();
-    let in_parameters =
-        ["password=", "pwd="].into_iter().flat_map(|name| lower.match_indices(name)).map(|(at, name)| {
-            let value = at + name.len();
-            // Outside a URL, quoting decides where a value ends, so everything after it is hidden.
-            value..url[value..].find('&').filter(|_| start > 0).map_or(url.len(), |end| value + end)
-        });
+    let is_password = |(at, _): &(usize, &str)| {
+        url[..*at].rsplit(['?', '&', ';', ' ']).next().is_some_and(outboxd_core::is_credential_parameter)
+    };
+    let in_parameters = url.match_indices('=').filter(is_password).map(|(at, _)| {
+        // Outside a URL, quoting decides where a value ends, so everything after it is hidden.
+        at + 1..url[at..].find('&').filter(|_| start > 0).map_or(url.len(), |end| at + end)
+    });
     let mut found: Vec<_> = in_userinfo.into_iter().chain(in_parameters).collect();
     found.sort_by_key(|password| password.start);
     found
@@ -60,6 +60,7 @@ mod tests {
             ("postgres://shop:can?ary@db/shop", "postgres://shop:…@db/shop"),
             ("postgres:///shop?password=can@ary&sslpassword=canary", "postgres:///shop?password=…&sslpassword=…"),
             ("host=db user=shop password='can ary' dbname=shop", "host=db user=shop password=…"),
+            ("postgres://db/shop?pass=canary&sslkey=a.key", "postgres://db/shop?pass=…&sslkey=a.key"),
             ("Server=db;Uid=shop;Pwd=canary", "Server=db;Uid=shop;Pwd=…"),
             ("shop:canary@tcp(db:3306)/shop", "shop:…@tcp(db:3306)/shop"),
             ("postgres://shop@db/shop", "postgres://shop@db/shop"),

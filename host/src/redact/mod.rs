@@ -15,5 +15,5 @@ mod values;
 pub(crate) use configured::configure;
 pub(crate) use mask::{text, text_with_urls};
 pub(crate) use patterns::MASK;
-pub(crate) use redactor::Redactor;
+pub(crate) use redactor::{Redactor, settings_credentials};
 pub(crate) use values::Values;

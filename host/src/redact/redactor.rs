@@ -1,6 +1,6 @@
 //! Collects the credentials that pass through one plugin instance.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use http::HeaderMap;
@@ -24,7 +24,7 @@ pub(crate) struct Redactor(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// The credentials in the URLs of the plugin's settings.
+    /// See [`settings_credentials`].
     settings: Arc<Values>,
     /// The ID of the current message. It looks like a token, but operators need it.
     message_id: Option<MessageId>,
@@ -80,6 +80,19 @@ impl Redactor {
     }
 }
 
+/// Returns the credentials that are written into a plugin's settings: in URLs, and under names such as
+/// `header.authorization`. Such a setting usually names a secret instead, and names must stay readable.
+pub(crate) fn settings_credentials(settings: &BTreeMap<String, String>) -> Values {
+    let is_name = |value: &str| {
+        !value.contains(char::is_lowercase) || !value.contains(|char: char| char.is_uppercase() || char.is_numeric())
+    };
+    Values::of(settings.iter().flat_map(|(name, value)| match patterns::without_scheme(value) {
+        url if url.contains("://") => url_credentials(url),
+        value if is_credential_name(name) && !is_name(value) && !value.contains("{{") => vec![value],
+        _ => Vec::new(),
+    }))
+}
+
 impl State {
     fn watch<'a>(&mut self, values: impl IntoIterator<Item = &'a str>) {
         for value in values {
@@ -125,6 +138,16 @@ mod tests {
         let shown = redactor.redact("ya29/fetched, Bearer written-by-hand, application/json");
 
         assert_eq!(shown, "[secret], Bearer [secret], application/json");
+    }
+
+    #[test]
+    fn a_credential_in_the_settings_is_masked_and_the_name_of_a_secret_is_not() {
+        let settings = [("header.authorization", "Bearer {abc123"), ("secret", "KEY_2024"), ("table", "events2024")];
+        let redactor = Redactor::default();
+        let settings = settings.map(|(name, value)| (name.into(), value.into())).into();
+        redactor.begin(&Arc::new(settings_credentials(&settings)), None);
+
+        assert_eq!(redactor.redact("Bearer {abc123, KEY_2024, events2024"), "Bearer [secret], KEY_2024, events2024");
     }
 
     #[test]

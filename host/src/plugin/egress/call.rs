@@ -62,7 +62,7 @@ impl Deref for CallEgress {
 
 impl CallEgress {
     pub(crate) fn new(gateway: Arc<Gateway>, limits: &Limits, redactor: Redactor, claim: Option<Arc<Claim>>) -> Self {
-        redactor.begin(&gateway.url_credentials, claim.as_ref().map(|claim| claim.message.id));
+        redactor.begin(&gateway.credentials, claim.as_ref().map(|claim| claim.message.id));
         CallEgress(Arc::new(Shared {
             gateway,
             redactor,

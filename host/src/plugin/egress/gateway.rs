@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::connector::Connector;
@@ -7,7 +8,7 @@ use super::pool::Pool;
 use super::script::Script;
 use crate::brokers::Brokers;
 use crate::plugin::secrets::Secrets;
-use crate::redact::Values;
+use crate::redact::{Values, settings_credentials};
 
 /// The way out for the calls of one version: its policy, and a pool of connections of its own. Versions share no pool,
 /// since a pooled connection skips the checks that opened it.
@@ -17,8 +18,8 @@ pub(crate) struct Gateway {
     pub(super) secrets: Secrets,
     /// The texts of the manifest's `[settings]`.
     pub(super) settings: Arc<[String]>,
-    /// The credentials in the URLs among them.
-    pub(super) url_credentials: Arc<Values>,
+    /// The credentials among them.
+    pub(super) credentials: Arc<Values>,
     pub(super) transport: Transport,
     /// Opens connections of HTTP. Its guard checks raw TCP too.
     pub(super) connector: Connector,
@@ -39,16 +40,15 @@ impl Gateway {
     pub(crate) fn new(
         policy: EgressPolicy,
         secrets: Secrets,
-        settings: Arc<[String]>,
+        settings: &BTreeMap<String, String>,
         connector: Connector,
         brokers: Brokers,
     ) -> Arc<Self> {
-        let urls = settings.iter().filter(|setting| setting.contains("://"));
         Arc::new(Gateway {
-            url_credentials: Arc::new(Values::of(urls.flat_map(|url| outboxd_core::url_credentials(url)))),
             policy,
             secrets,
-            settings,
+            settings: settings.values().cloned().collect(),
+            credentials: Arc::new(settings_credentials(settings)),
             transport: Transport::Network(Arc::default()),
             connector,
             brokers,

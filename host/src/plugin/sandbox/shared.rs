@@ -128,8 +128,7 @@ impl Sandbox {
             look_ups: Arc::new(Semaphore::new(LOOK_UPS_MAX)),
             idle_connections: self.idle_connections.clone(),
         };
-        let settings = manifest.settings.values().cloned().collect();
-        Gateway::new(grants.policy(), self.secrets.clone(), settings, connector, self.brokers.clone())
+        Gateway::new(grants.policy(), self.secrets.clone(), &manifest.settings, connector, self.brokers.clone())
     }
 }
 

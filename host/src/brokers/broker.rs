@@ -12,6 +12,7 @@ use super::link::{Link, State};
 use super::message::{Outgoing, SendError};
 use super::options::{BrokerOptions, Protocol};
 use super::route::Route;
+use crate::redact;
 
 /// One broker of a relay.
 pub struct Broker {
@@ -75,7 +76,7 @@ impl Broker {
         if let Err(error) = self.try_send(message).await {
             sends(&self.name, error.kind()).increment(1);
             self.failed.fetch_add(1, Ordering::Relaxed);
-            *self.last_error.lock() = Some(error.to_string());
+            *self.last_error.lock() = Some(redact::text(&error.to_string()).into_owned());
             return Err(error.at(format_args!("broker {:?}", self.name)));
         }
         let (count, seconds) = &self.meters;
@@ -116,7 +117,7 @@ impl Broker {
         let (state, error) = match self.link.state() {
             State::Connecting => ("connecting", None),
             State::Up(_) => ("up", None),
-            State::Down(error) => ("down", Some(error.to_string())),
+            State::Down(error) => ("down", Some(redact::text(&error.to_string()).into_owned())),
         };
         BrokerInfo {
             name: self.name.clone(),

@@ -33,6 +33,7 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
     }
     findings.extend(host::examine(&config, &folder));
     findings.extend(brokers::examine(&config, &folder).await);
+    findings.iter_mut().for_each(|finding| finding.found = crate::redact::text(&finding.found).into_owned());
     if args.json {
         output::json(&findings)?;
     } else {

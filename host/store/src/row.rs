@@ -3,6 +3,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use outboxd_core::{Attempt, Claim, Held, Lane, LeaseId, LeaseStatus, Message, MessageId, Order, Payload, Settlement};
+use serde_json::Value;
+use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use crate::from_row::from_row;
@@ -227,7 +229,7 @@ impl From<DetailRow> for MessageDetail {
             payload: row.payload.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
             payload_bytes: row.payload_bytes.max(0) as u64,
             // A person may have written into the history: entries that cannot be read are left out.
-            history: serde_json::from_str::<Vec<serde_json::Value>>(&row.history.0)
+            history: serde_json::from_str::<Vec<Value>>(&row.history.0)
                 .unwrap_or_default()
                 .into_iter()
                 .filter_map(|entry| serde_json::from_value(entry).ok())
@@ -322,11 +324,31 @@ pub(crate) fn headers(text: &str) -> Vec<(String, String)> {
     if text == "{}" {
         return Vec::new();
     }
-    let map: BTreeMap<String, serde_json::Value> = serde_json::from_str(text).unwrap_or_default();
-    map.into_iter()
-        .map(|(name, value)| match value {
-            serde_json::Value::String(value) => (name, value),
-            other => (name, other.to_string()),
-        })
-        .collect()
+    // Values are parsed one by one, so that one which `serde_json` rejects does not take the other headers with it.
+    let map: BTreeMap<String, &RawValue> = serde_json::from_str(text).unwrap_or_default();
+    map.into_iter().map(|(name, value)| (name, header_value(value.get()))).collect()
+}
+
+fn header_value(json: &str) -> String {
+    /// A number of this length may have more digits than a float holds.
+    const ROUNDED_CHARS_MIN: usize = 16;
+    match serde_json::from_str(json) {
+        Ok(Value::String(text)) => text,
+        Ok(Value::Number(_)) if json.len() >= ROUNDED_CHARS_MIN => json.into(),
+        Ok(other) => other.to_string(),
+        Err(_) => json.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unusual_header_value_changes_neither_itself_nor_the_others() {
+        let read = headers(r#"{"a": 1e400, "b": 25000000000000000001, "c": [1, 2], "tenant": "acme"}"#);
+
+        let values: Vec<&str> = read.iter().map(|(_, value)| value.as_str()).collect();
+        assert_eq!(values, ["1e400", "25000000000000000001", "[1,2]", "acme"]);
+    }
 }

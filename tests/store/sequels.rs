@@ -191,6 +191,16 @@ async fn a_postgres_table_whose_dedup_keys_are_short_and_unique_by_themselves_ta
     assert_eq!(store.execute("delete from outbox where state = 'pending'").await.unwrap(), 2);
 }
 
+#[tokio::test]
+async fn a_postgres_table_whose_dedup_keys_are_too_short_for_a_digest_takes_copies_without_one() {
+    let store = TestStore::postgres().await;
+    store.execute("alter table outbox alter dedup_key type varchar(31)").await.unwrap();
+
+    fan_out(&store, "1").await;
+
+    assert_eq!(store.execute("delete from outbox where state = 'pending' and dedup_key is null").await.unwrap(), 2);
+}
+
 async fn a_retry_and_a_dead_letter_publish_nothing(store: TestStore) {
     for transition in [retry(MINUTE), dead()] {
         let claim = claimed(&store).await;

@@ -2,19 +2,25 @@
 -- original. The lock keeps the lease until the settle that follows.
 -- A copy is skipped if an earlier one with its dedup key still waits. One that has ended or expired gives the key up.
 with originals as materialized (
-    select m.id, m.lease_id, m.key, m.payload, m.headers, m.dedup_key, m.created_at, m.expires_at
+    select m.id, m.lease_id, m.key, m.payload, m.headers, m.dedup_key, m.created_at, m.expires_at, m.tableoid as table_oid
     from {table} as m
     where m.id = any ($1::uuid[])
         and m.state || '' = 'processing'
     for no key update
 ),
 -- A copy's dedup key is a digest that covers its topic: in an adopted table, the column may be unique by itself, and short.
+-- If it is too short for the digest (`atttypmod` is its length plus 4), copies get no dedup key.
 copies as materialized (
     select
         n.id,
         n.topic,
         n.place,
-        left(encode(sha256(convert_to(n.topic || chr(10) || o.dedup_key, getdatabaseencoding())), 'hex'), 32) as dedup_key
+        case when o.dedup_key is not null and (
+            select a.atttypmod not between 0 and 35
+            from pg_catalog.pg_attribute as a
+            where a.attrelid = o.table_oid and a.attname = 'dedup_key'
+        ) then left(encode(sha256(convert_to(n.topic || chr(10) || o.dedup_key, getdatabaseencoding())), 'hex'), 32)
+        end as dedup_key
     from unnest($1::uuid[], $2::uuid[], $3::text[]) with ordinality as n (id, lease_id, topic, place)
     join originals as o on o.id = n.id and o.lease_id = n.lease_id
 ),

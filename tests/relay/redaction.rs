@@ -189,6 +189,7 @@ fn a_payload_is_shown_as_stored_unless_redaction_is_requested() {
         "inner": json!({ "user": 7, "password": "canary-2" }).to_string(),
         "link": "https://shop:canary-3@a.example/reset?page=2&token=canary-4",
         "hook": "https://a.example/T01/canary0123456789ABCDEF",
+        "email": "canary@a.example",
         "form": "user=7&client_secret=canary-5",
         "note": "the key is canary-configured-1",
     });
@@ -206,6 +207,7 @@ fn a_payload_is_shown_as_stored_unless_redaction_is_requested() {
             "inner": r#"{"password":"redacted","user":7}"#,
             "link": "https://shop:redacted@a.example/reset?page=2&token=redacted",
             "hook": "https://a.example/T01/redacted",
+            "email": "redacted@example.com",
             "form": "user=7&client_secret=redacted",
             "note": "the key is redacted",
         })

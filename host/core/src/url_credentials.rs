@@ -54,10 +54,13 @@ fn parameters(text: &str) -> impl Iterator<Item = (&str, &str)> {
     text.split_terminator('&').map(move |pair| pair.split_once('=').filter(is_named).unwrap_or(("", pair)))
 }
 
-/// Whether the text is lower-case words, as in `payment-method-updates`.
+/// Whether the text is lower-case words with at most a version or a date, as in `payment-method-updates-v2`.
 fn is_words(text: &str) -> bool {
-    let is_word = |word: &str| word.len() < TOKEN_BYTES_MIN && word.bytes().all(|byte| byte.is_ascii_lowercase());
-    text.split(['-', '_', '.']).all(is_word)
+    let is_word = |word: &&str| word.len() < TOKEN_BYTES_MIN && word.bytes().all(|byte| byte.is_ascii_lowercase());
+    let is_number =
+        |word: &str| word.len() <= 4 && word.trim_start_matches('v').bytes().all(|byte| byte.is_ascii_digit());
+    let mut others = text.split(['-', '_', '.']).filter(|word| !is_word(word));
+    others.by_ref().take(3).all(is_number) && others.next().is_none()
 }
 
 fn is_token(text: &str) -> bool {
@@ -154,6 +157,8 @@ mod tests {
             ("https://a.example/T01/canaryCANARY0123456789", "https://a.example/T01/***"),
             ("https://a.example/T01/canarycanarycanarycanary", "https://a.example/T01/***"),
             ("https://a.example/payment-method-updates/", "https://a.example/payment-method-updates/"),
+            ("https://a.example/customer-notifications-v2", "https://a.example/customer-notifications-v2"),
+            ("https://a.example/1234-5678-9012-3456-7890", "https://a.example/***"),
             ("https://a.example?key=canary&canary", "https://a.example?key=***&***"),
             ("a.example/go?to=https://b.example/canary", "a.example/go?to=***"),
             ("{{secret:HOOK}}", "{{secret:HOOK}}"),

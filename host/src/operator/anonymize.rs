@@ -129,9 +129,10 @@ impl Redacted {
     }
 }
 
-/// The `user:password@host` of a URL is not an email address.
+/// The `user:redacted@host` of a URL is not an email address.
 fn is_mail(word: &str) -> bool {
-    word.split_once('@').is_some_and(|(user, host)| !user.is_empty() && !user.ends_with(REDACTED) && host.contains('.'))
+    let is_of_url = |user: &str| user.contains("://") && user.ends_with(REDACTED);
+    word.split_once('@').is_some_and(|(user, host)| !user.is_empty() && !is_of_url(user) && host.contains('.'))
 }
 
 /// Applies `change` to the JSON object or array that a string contains. Returns false if it contains none.

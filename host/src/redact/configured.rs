@@ -25,7 +25,9 @@ pub(crate) fn configure<'a>(secrets: impl IntoIterator<Item = &'a str>) {
 pub(super) fn searchable<'a>(secrets: impl IntoIterator<Item = &'a str>) -> Values {
     // A password such as "postgres" would be masked in ordinary text, which would also give it away.
     let is_word = |value: &str| value.len() < WINDOW && value.bytes().all(|byte| byte.is_ascii_lowercase());
-    let values = secrets.into_iter().flat_map(secret_parts).filter(|value| !is_word(value));
+    // So would the path "/api/orders" of a secret URL.
+    let is_plain_path = |value: &str| value.starts_with('/') && value.split(['/', '-', '_']).all(is_word);
+    let values = secrets.into_iter().flat_map(secret_parts).filter(|value| !is_word(value) && !is_plain_path(value));
     Values::of(values.flat_map(|value| base64_forms(value).chain([value.to_owned()])))
 }
 

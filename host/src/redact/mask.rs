@@ -144,6 +144,7 @@ mod tests {
         let shown = redacted(secret, "https://hooks.example.com has no /T0/B0/abc");
 
         assert_eq!(shown, "https://hooks.example.com has no [secret]");
+        assert_eq!(redacted("https://crm.example.com/orders", "crm/orders.created"), "crm/orders.created");
     }
 
     #[test]

@@ -26,15 +26,27 @@ pub(super) fn credentials(text: &str, parameters: &BTreeSet<String>) -> Vec<Rang
         if at < done || !(is_credential || is_in_query && parameters.contains(name)) {
             continue;
         }
-        let value = text[at + 1..].split(|char| char == '&' || ends_word(char)).next().unwrap_or_default();
-        let value = value.trim_end_matches([',', ';', ':', '.', ')']);
-        done = at + 1 + value.len();
+        let value = value_at_start(&text[at + 1..]);
+        done = range_in(text, value).end;
         if is_credential || value.len() >= BYTES_MIN {
-            found.push(at + 1..done);
+            found.push(range_in(text, value));
         }
     }
     found.retain(|range| !is_harmless(&text[range.clone()]));
     found
+}
+
+/// Returns the value that follows a `=`, without its quotes.
+fn value_at_start(text: &str) -> &str {
+    // A quote before a space or punctuation closes a string that ends with the `=`.
+    let is_opening = |rest: &&str| !rest.starts_with([' ', ',', ':', ';', ')', '}', ']']);
+    for quote in ['"', '\''] {
+        if let Some(rest) = text.strip_prefix(quote).filter(is_opening) {
+            return &rest[..rest.find([quote, '\n']).unwrap_or(rest.len())];
+        }
+    }
+    let end = text.find(|char| char == '&' || ends_word(char)).unwrap_or(text.len());
+    text[..end].trim_end_matches([',', ';', ':', '.', ')'])
 }
 
 /// Whether a value is empty, a placeholder, already masked, or the example of an error message.
@@ -45,9 +57,10 @@ fn is_harmless(value: &str) -> bool {
 /// Returns the URLs in a text.
 pub(super) fn urls(text: &str) -> impl Iterator<Item = &str> {
     let words = text.contains("://").then(|| text.split(ends_word)).into_iter().flatten();
-    words.filter_map(|word| {
-        let scheme = name_at_end(&word[..word.find("://")?]);
-        Some(&word[range_in(word, scheme).start..])
+    words.flat_map(|word| {
+        // A word may hold several, as in a list of servers or a redirect parameter.
+        let starts = move || word.match_indices("://").map(move |(at, _)| at - name_at_end(&word[..at]).len());
+        starts().zip(starts().skip(1).chain([word.len()])).map(move |(start, end)| &word[start..end])
     })
 }
 
@@ -91,6 +104,8 @@ mod tests {
             ("cannot reach \"amqp://shop:p@ss@mq:5672\"", &["p@ss"][..]),
             ("url=https://shop:pa/ss@a.example/x, again", &["pa/ss"]),
             ("GET /x?page=2&access_token=abc&sig=d%2Be, then", &["abc", "d%2Be"]),
+            ("nats://u:one@a:4222,nats://u:two@b:4222", &["one", "two"]),
+            ("password='a b' token=\"abc\" \"/x?token=\", key=\"order-7\"", &["a b", "abc"]),
             ("host=db Password=hunter2;", &["hunter2"]),
             ("/x?tenant=acme-inc&v=1&other=acme-inc", &["acme-inc"]),
             ("key=order-7 code=42 postgres://shop@db/shop http://a.example:80/@me", &[]),

@@ -12,7 +12,9 @@ use super::configured::secret_parts;
 use super::values::{BYTES_MIN, Values};
 use super::{mask, patterns};
 
-/// A reused instance sees new values with each message. The oldest are forgotten beyond this size. Bytes.
+/// A reused instance keeps this many values for its next message. Each message may add one, and all are indexed again then.
+const KEPT_MAX: usize = 8;
+/// The oldest values of a call are forgotten beyond this size. Bytes.
 const WATCHED_BYTES_MAX: usize = 32 << 10;
 const PARAMETERS_MAX: usize = 64;
 /// Only this much of a response is searched for tokens. Bytes.
@@ -30,7 +32,7 @@ struct State {
     message_id: Option<MessageId>,
     watched: VecDeque<String>,
     watched_bytes: usize,
-    /// Built from `watched` on first use: most calls succeed and have no text to redact.
+    /// Built from `watched` on first use, since many calls have no text to redact.
     values: Option<Values>,
     /// The query parameters of the requests. The history masks their values, so an echo of them is masked too.
     parameters: BTreeSet<String>,
@@ -41,6 +43,9 @@ impl Redactor {
     pub(crate) fn begin(&self, settings: &Arc<Values>, message_id: Option<MessageId>) {
         let mut state = self.0.lock();
         (state.settings, state.message_id) = (settings.clone(), message_id);
+        while state.watched.len() > KEPT_MAX {
+            state.forget_oldest();
+        }
     }
 
     /// Redacts a secret that a request contains, even if it is an ordinary word.
@@ -84,7 +89,8 @@ impl Redactor {
 /// `header.authorization`. Such a setting usually names a secret instead, and names must stay readable.
 pub(crate) fn settings_credentials(settings: &BTreeMap<String, String>) -> Values {
     let is_name = |value: &str| {
-        !value.contains(char::is_lowercase) || !value.contains(|char: char| char.is_uppercase() || char.is_numeric())
+        let has_both_cases = value.contains(char::is_lowercase) && value.contains(char::is_uppercase);
+        !has_both_cases && (value.contains('_') || !value.contains(char::is_numeric))
     };
     Values::of(settings.iter().flat_map(|(name, value)| match patterns::without_scheme(value) {
         url if url.contains("://") => url_credentials(url),
@@ -94,16 +100,18 @@ pub(crate) fn settings_credentials(settings: &BTreeMap<String, String>) -> Value
 }
 
 impl State {
+    fn forget_oldest(&mut self) {
+        self.watched_bytes -= self.watched.pop_front().map_or(0, |oldest| oldest.len());
+    }
+
     fn watch<'a>(&mut self, values: impl IntoIterator<Item = &'a str>) {
         for value in values {
             let is_known = value.len() < BYTES_MIN || self.watched.iter().any(|known| known == value);
             if is_known || self.message_id.is_some_and(|id| value.starts_with(&id.to_string())) {
                 continue;
             }
-            while self.watched_bytes + value.len() > WATCHED_BYTES_MAX
-                && let Some(oldest) = self.watched.pop_front()
-            {
-                self.watched_bytes -= oldest.len();
+            while self.watched_bytes + value.len() > WATCHED_BYTES_MAX && !self.watched.is_empty() {
+                self.forget_oldest();
             }
             self.watched_bytes += value.len();
             self.watched.push_back(value.into());
@@ -160,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reused_instance_keeps_a_bounded_number_of_values() {
+    fn a_call_keeps_a_bounded_number_of_values() {
         let redactor = Redactor::default();
         (0..1000).for_each(|n| redactor.watch_url(&format!("https://a.example/?token={n:x>100}")));
 

@@ -72,7 +72,11 @@ impl Record {
 
 /// Formats a request as a message's history shows it.
 pub(super) fn shown_request(method: &Method, url: &str, redactor: &Redactor) -> String {
-    redactor.redact(&request_line(method.as_str(), url))
+    let line = request_line(method.as_str(), url);
+    // Failures are grouped by host, so it stays even if a credential happens to contain its name.
+    let host = line.find("://").map(|at| at + 3);
+    let path = host.map_or(0, |host| line[host..].find(['/', '?']).map_or(line.len(), |at| host + at));
+    format!("{}{}", &line[..path], redactor.redact(&line[path..]))
 }
 
 #[cfg(test)]

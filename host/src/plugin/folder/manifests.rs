@@ -102,7 +102,9 @@ impl ManifestRules {
 
 /// Tells a manifest with mistakes from another program's file, such as `Cargo.toml` or `outboxd.toml`.
 fn resembles_a_manifest(table: &Table) -> bool {
-    const KEYS: [&str; 7] = ["component", "topics", "subscribe", "ordered", "grants", "limits", "settings"];
+    const MAIN_KEYS: [&str; 3] = ["component", "topics", "subscribe"];
+    // A misspelling of these is not enough: Cargo's `lints` resembles `limits`.
+    const OTHER_KEYS: [&str; 4] = ["ordered", "grants", "limits", "settings"];
     fn has_a_trace(table: &Table) -> bool {
         table.iter().any(|(key, value)| match value {
             Value::Table(inner) => has_a_trace(inner),
@@ -110,7 +112,8 @@ fn resembles_a_manifest(table: &Table) -> bool {
             _ => key == "subscribe",
         })
     }
-    table.keys().any(|key| nearest(key, KEYS.into_iter()).is_some()) || has_a_trace(table)
+    let is_known = |key: &String| nearest(key, MAIN_KEYS.into_iter()).is_some() || OTHER_KEYS.contains(&key.as_str());
+    table.keys().any(is_known) || has_a_trace(table)
 }
 
 /// Reads what it can from an invalid manifest. If the file does not parse, each line that does is used.
@@ -142,7 +145,7 @@ mod tests {
     #[test]
     fn files_of_other_programs_and_disabled_manifests_are_ignored() {
         for (file, text) in [
-            ("Cargo.toml", "[package]\nname = \"x\"\n[dependencies]\ntracing-subscriber = \"0.3\""),
+            ("Cargo.toml", "[package]\nname = \"x\"\n[lints]\n[dependencies]\ntracing-subscriber = \"0.3\""),
             ("rust-toolchain.toml", "[toolchain]\ncomponents = [\"clippy\"]"),
             ("pyproject.toml", "[project]\nname = \"x\"\n[tool.ruff]\nline-length = 120"),
             ("outboxd.toml", "database = \"sqlite:a.db\"\nplugins = \".\"\n[retry]\nbase = \"1s\"\n[secrets]"),

@@ -68,7 +68,12 @@ impl Roster {
             };
             let since = old.ending_since.unwrap_or(now);
             if is_ending && now.duration_since(since) < GRACE {
-                self.members.insert(name.clone(), Member { ending_since: Some(since), ..old.clone() });
+                let mut member = Member { ending_since: Some(since), ..old.clone() };
+                // Subscriptions that the same edit adds start at once.
+                if let Some(new) = self.members.get(name) {
+                    member.declared.add_subscriptions_of(&new.declared);
+                }
+                self.members.insert(name.clone(), member);
                 self.deferred.insert(name.clone());
                 may_be_a_rename |= is_missing;
             }
@@ -129,6 +134,21 @@ mod tests {
     fn a_subscription_ends_after_the_grace_if_its_manifest_is_removed_or_valid_without_it() {
         assert_eq!(subscribers([(); 3].map(|()| vec![])), ["crm", "crm", ""]);
         assert_eq!(subscribers([(); 3].map(|()| vec![file("crm", 1, &[])])), ["crm", "crm", ""]);
+    }
+
+    #[test]
+    fn a_replaced_subscription_overlaps_with_its_successor() {
+        let (mut roster, start) = (Roster::default(), Instant::now());
+        let mut subscriptions = |files: &[ManifestFile], now| {
+            roster.update(files, now);
+            roster.declared().remove(0).subscriptions
+        };
+        let old = subscriptions(&[crm()], start);
+        let edited = [file("crm", 1, &["orders.*"])];
+        let new = edited[0].declared.subscriptions.clone();
+
+        assert_eq!(subscriptions(&edited, start), [old, new.clone()].concat());
+        assert_eq!(subscriptions(&edited, start + GRACE), new);
     }
 
     #[test]

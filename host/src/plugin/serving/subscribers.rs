@@ -39,6 +39,14 @@ impl Declared {
         earlier.subscriptions.iter().all(|subscription| self.subscriptions.contains(subscription))
     }
 
+    pub(crate) fn add_subscriptions_of(&mut self, other: &Declared) {
+        for subscription in &other.subscriptions {
+            if !self.subscriptions.contains(subscription) {
+                self.subscriptions.push(subscription.clone());
+            }
+        }
+    }
+
     /// Fills in what an invalid manifest does not tell, from its earlier content.
     pub(crate) fn inherit(&mut self, earlier: &Declared) {
         if self.subscriptions.is_empty() {

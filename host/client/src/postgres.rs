@@ -6,8 +6,8 @@ use uuid::Uuid;
 use crate::publish::{OutboxDatabase, Row, inserted, sealed, uuid};
 use crate::{Outbox, PublishError, Published};
 
-/// The SQLSTATE with which the table's trigger rejects an insert outside a transaction.
-const NO_ACTIVE_TRANSACTION: &str = "25P01";
+/// What `publish.sql` returns instead of ids if it cannot tell yet whether a transaction is open.
+const MARKED: &str = "marked";
 
 impl sealed::Sealed for Postgres {}
 
@@ -18,23 +18,24 @@ impl OutboxDatabase for Postgres {
         rows: &[Row<'_>],
     ) -> Result<HashMap<Uuid, Published>, PublishError> {
         let messages = || rows.iter().map(|row| row.message);
-        let ids: Vec<(String,)> = sqlx::query_as(AssertSqlSafe(outbox.postgres.publish.clone()))
-            .bind(rows.iter().map(|row| row.id).collect::<Vec<_>>())
-            .bind(messages().map(|message| message.topic.as_str()).collect::<Vec<_>>())
-            .bind(messages().map(|message| message.key.as_deref()).collect::<Vec<_>>())
-            .bind(messages().map(|message| message.payload.as_str()).collect::<Vec<_>>())
-            .bind(messages().map(|message| message.headers_json()).collect::<Vec<_>>())
-            .bind(messages().map(|message| message.dedup_key.as_deref()).collect::<Vec<_>>())
-            .bind(messages().map(|message| message.delay_ms()).collect::<Vec<_>>())
-            .bind(messages().map(|message| message.expires_ms()).collect::<Vec<_>>())
-            .persistent(outbox.prepared)
-            .fetch_all(&mut **transaction)
-            .await
-            .map_err(|error| match error.as_database_error().and_then(|error| error.code()).as_deref() {
-                Some(NO_ACTIVE_TRANSACTION) => PublishError::outside_transaction(),
-                _ => PublishError::Database(error),
-            })?;
-        ids.iter().map(|(id,)| Ok(inserted(uuid(id)?))).collect()
+        for _ in 0..2 {
+            let ids: Vec<(String,)> = sqlx::query_as(AssertSqlSafe(outbox.postgres.publish.clone()))
+                .bind(rows.iter().map(|row| row.id).collect::<Vec<_>>())
+                .bind(messages().map(|message| message.topic.as_str()).collect::<Vec<_>>())
+                .bind(messages().map(|message| message.key.as_deref()).collect::<Vec<_>>())
+                .bind(messages().map(|message| message.payload.as_str()).collect::<Vec<_>>())
+                .bind(messages().map(|message| message.headers_json()).collect::<Vec<_>>())
+                .bind(messages().map(|message| message.dedup_key.as_deref()).collect::<Vec<_>>())
+                .bind(messages().map(|message| message.delay_ms()).collect::<Vec<_>>())
+                .bind(messages().map(|message| message.expires_ms()).collect::<Vec<_>>())
+                .persistent(outbox.prepared)
+                .fetch_all(&mut **transaction)
+                .await?;
+            if ids.iter().all(|(id,)| id != MARKED) {
+                return ids.iter().map(|(id,)| Ok(inserted(uuid(id)?))).collect();
+            }
+        }
+        Err(PublishError::outside_transaction())
     }
 
     async fn duplicate_of(

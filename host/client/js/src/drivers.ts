@@ -1,7 +1,7 @@
 /**
  * Recognizes the caller's driver by its methods, so that none is imported, and runs a plan on its connection.
  *
- * Checking for a transaction and then inserting would leave a gap for a rollback. On PostgreSQL and MySQL the insert itself fails outside a
+ * Checking for a transaction and then inserting would leave a gap for a rollback. On PostgreSQL and MySQL the insert itself checks for a
  * transaction. SQLite's drivers are synchronous, so nothing can come between their check and the insert.
  */
 import type {
@@ -37,7 +37,10 @@ export function run(connection: unknown, plan: Plan): Result {
 function pg(client: PgClient, plan: Plan): Result {
   const where = `after await client.query('begin')`;
   if (client.getTransactionStatus() === 'I') throw noTransaction(where);
-  return runOnPostgres(plan, where, (text, values) => client.query({ text, values }).then((result) => result.rows));
+  const query = (text: string, values: string[]) => client.query({ text, values }).then((result) => result.rows);
+  // The status is current only while no statement is in flight, which `readyForQuery` does not show in a pipeline.
+  const isIdle = () => Object(client).readyForQuery === true && !Object(client).pipeline;
+  return runOnPostgres(plan, where, query, () => isIdle() && client.getTransactionStatus() === 'T');
 }
 
 function mysql2(connection: Mysql2Connection, plan: Plan): Result {

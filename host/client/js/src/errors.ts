@@ -28,7 +28,7 @@ export function rolledBack(): Invalid {
   return new Invalid('the transaction was rolled back while its messages were being written: await publishMany');
 }
 
-/** Whether an error has this SQLSTATE of PostgreSQL or error number of MySQL. Drizzle wraps it in `cause`, and Prisma in `meta`. */
+/** Whether an error has this error number of MySQL. Drizzle wraps it in `cause`, and Prisma in `meta`. */
 export function hasCode(error: unknown, wanted: string): boolean {
   const { code, errno, cause, meta } = Object(error);
   const codes = [

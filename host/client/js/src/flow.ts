@@ -37,8 +37,11 @@ export class Plan {
   }
 
   /** Publishes on PostgreSQL or SQLite, with a function that runs a statement. It is synchronous if that function is. */
-  run(database: Database, execute: Execute): Published[] | Promise<Published[]> {
-    const flow = this.#flow(statements(database, this.table));
+  run(database: Database, query: Execute, runInsert: Execute = query): Published[] | Promise<Published[]> {
+    const sql = statements(database, this.table);
+    const execute: Execute = (text, parameters) =>
+      text === sql.publish || text === sql.publishAfter ? runInsert(text, parameters) : query(text, parameters);
+    const flow = this.#flow(sql);
     let step = flow.next();
     while (!step.done) {
       const rows = execute(...step.value);

@@ -12,6 +12,7 @@ import {
   isStoppedByGuard,
   type MySqlSession,
   type Query,
+  SHARE_LOCK,
   type Sql,
   type Values,
 } from './mysql-session.js';
@@ -50,7 +51,7 @@ export class QueuedSession implements MySqlSession {
   /** The condition has its own statement. In `insert … select` it would take gap locks, and MariaDB would lock the auto-increment counter. */
   async insertIf(table: string, messages: Values[], condition: Sql): Promise<boolean> {
     const isIntact: Sql = this.#earlierId
-      ? [`(select count(*) from ${table} force index (primary) where id = unhex(?) lock in share mode)`, [this.#earlierId]]
+      ? [`(select count(*) from ${table} force index (primary) where id = unhex(?) ${SHARE_LOCK})`, [this.#earlierId]]
       : TRUE;
     const check: Sql = [
       `select last_insert_id() into @outboxd_last_insert_id from dual where row_count() = 0 and ${isIntact[0]} and ${condition[0]}`,

@@ -27,6 +27,9 @@ const COLUMNS = 'id, topic, `key`, payload, headers, dedup_key, available_at, ex
 export const ER_SAVEPOINT_DOES_NOT_EXIST = '1305';
 const ER_DATA_OUT_OF_RANGE = '1690';
 
+/** Before MySQL 8.0.22 a locking read needs privileges that a producer lacks. */
+export const SHARE_LOCK = '/*!80022 lock in share mode */ /*M! lock in share mode */';
+
 /**
  * An INSERT that fails if `mustFail` is true. It uses an overflow, which is an error in every `sql_mode`. MariaDB can also tell by
  * itself that no transaction is open, and only it runs the comment.

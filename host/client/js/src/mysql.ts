@@ -9,7 +9,7 @@
 import { hasCode, Invalid, idTaken } from './errors.js';
 import { BATCH_MAX, onlyColumn, type Plan, type Published } from './flow.js';
 import type { Row } from './message.js';
-import type { MySqlSession, Query, Values } from './mysql-session.js';
+import { type MySqlSession, type Query, SHARE_LOCK, type Values } from './mysql-session.js';
 import { tableParts } from './table.js';
 
 /** The longest topic, key or dedup key that the table takes. */
@@ -152,7 +152,7 @@ async function stillExists(query: Query, table: string, found: string): Promise<
   const select = seq
     ? `select 1 from ${table} force index (published) where seq = cast(? as signed) limit 1`
     : `/*M!110602 set statement innodb_snapshot_isolation = off for */ select 1 from ${table} force index (primary) where id = unhex(?)`;
-  return firstValue(await query(`${select} lock in share mode`, [seq || id])) !== undefined;
+  return firstValue(await query(`${select} ${SHARE_LOCK}`, [seq || id])) !== undefined;
 }
 
 function inserted(message: Message): Published {

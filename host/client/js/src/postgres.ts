@@ -1,13 +1,32 @@
-/** Publishing on PostgreSQL, where the table's trigger rejects an insert that is a transaction of its own. */
-import { hasCode, noTransaction } from './errors.js';
-import type { Execute, Plan, Published } from './flow.js';
+/** Publishing on PostgreSQL. An insert requires a marker that the statement before it sets, and that ends with the transaction. */
+import { noTransaction } from './errors.js';
+import { type Execute, onlyColumn, type Plan, type Published } from './flow.js';
 
-const NO_ACTIVE_SQL_TRANSACTION = '25P01';
+const MARK = `select set_config('outboxd.transaction', 'marked', true)`;
+const IS_MARKED = `current_setting('outboxd.transaction', true) is not distinct from 'marked'`;
+const REFUSED = 'refused';
 
-/** `where` is the advice if no transaction is open. */
-export function runOnPostgres(plan: Plan, where: string, execute: Execute): Promise<Published[]> {
-  return Promise.resolve(plan.run('postgresql', execute)).catch((error: unknown) => {
-    if (!hasCode(error, NO_ACTIVE_SQL_TRANSACTION)) throw error;
-    throw noTransaction(`${where} (or, if you ran "set constraints all immediate", write a row before you publish)`);
-  });
+/**
+ * `where` is the advice if no transaction is open. `isSurelyOpen` returns true if a statement that is sent now will run in a transaction,
+ * which saves the marker.
+ */
+export function runOnPostgres(
+  plan: Plan,
+  where: string,
+  execute: Execute,
+  isSurelyOpen: () => boolean = () => false,
+): Promise<Published[]> {
+  const insert = async (sql: string, parameters: string[]): Promise<unknown[]> => {
+    if (isSurelyOpen()) return execute(guarded(sql, 'true'), parameters);
+    // Queued together, so that the insert keeps its place before a commit that does not wait for it.
+    const [, rows] = await Promise.all([execute(MARK, []), execute(guarded(sql, IS_MARKED), parameters)]);
+    if (rows.some((row) => onlyColumn(row) === REFUSED)) throw noTransaction(where);
+    return rows;
+  };
+  return Promise.resolve(plan.run('postgresql', execute, insert));
+}
+
+function guarded(insert: string, isOpen: string): string {
+  return `with guard as (select ${isOpen} as is_open), inserted as (${insert})
+select id from inserted union all select '${REFUSED}' from guard where not is_open`;
 }

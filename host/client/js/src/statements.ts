@@ -28,10 +28,7 @@ export function statements(database: Database, table: string): Statements {
   return database === 'postgresql' ? postgresql(`${quoted(schema)}.${quoted(name)}`) : sqlite(`main.${quoted(name)}`);
 }
 
-/**
- * A transaction that has written nothing yet may be just this statement. The insert then arms the table's deferred trigger `outboxd_alone`,
- * as `outbox_publish` does, and that fails the commit unless it is a later statement.
- */
+/** On PostgreSQL, `postgres.ts` defines `guard` in front of each insert. */
 function postgresql(table: string): Statements {
   const sameId = (id: string) => `select cast(id as text) as id from ${table} where id = cast(cast(${id} as text) as uuid)`;
   const insert = (condition: string) => `
@@ -42,12 +39,7 @@ select
     now() + n.expires_ms * interval '1 millisecond'
 from json_to_recordset(cast(cast($1 as text) as json))
     as n (id uuid, topic text, key text, payload text, headers jsonb, dedup_key text, delay_ms bigint, expires_ms bigint)
-where ${condition} and (
-    select case
-        when pg_current_xact_id_if_assigned() is not null then true
-        else set_config('outboxd.published_first_at', cast(statement_timestamp() as text), true) is not null
-    end
-)
+where ${condition} and (select is_open from guard)
 on conflict do nothing
 returning cast(id as text) as id`;
   return {

@@ -126,6 +126,32 @@ for (const name of ['pg, a client', 'mysql2, a connection of a pool']) {
   });
 }
 
+for (const [name, driver] of Object.entries(DRIVERS).filter(([, each]) => each.database === 'postgres')) {
+  test(`a publish that is not awaited commits with the statement after it: ${name}`, async (context) => {
+    const stage = await driver.open();
+    context.after(() => stage.close());
+    const topic = `unawaited.${randomUUID()}`;
+    let publishing: Promise<unknown> | undefined;
+
+    await stage.transaction((tx) => {
+      publishing = publish(tx.connection, topic, 1);
+      return tx.sql(insertOrders(topic, 1));
+    });
+
+    await publishing;
+    assert.deepEqual(await messagesOf('postgres', topic), [1]);
+  });
+
+  test(`an insert that fails behind its marker reports the error of the database: ${name}`, async (context) => {
+    const stage = await driver.open();
+    context.after(() => stage.close());
+
+    const failed = stage.transaction((tx) => publish(tx.connection, 'lost', 1, { table: 'missing' }));
+
+    await assert.rejects(failed as Promise<unknown>, (error) => /does not exist/.test(`${error} ${Object(error).cause}`));
+  });
+}
+
 test('a nested transaction of Prisma is refused after its end', async (context) => {
   const stage = await DRIVERS['Prisma on PostgreSQL']?.open();
   assert.ok(stage);

@@ -40,9 +40,9 @@ def transaction_ended() -> Invalid:
     )
 
 
-def has_code(error: BaseException | None, code: int | str) -> bool:
-    """Whether an error has this MySQL error number or SQLSTATE. Looks through the wrappers of SQLAlchemy and Django."""
+def has_code(error: BaseException | None, code: int) -> bool:
+    """Whether an error has this MySQL error number. Looks through the wrappers of SQLAlchemy and Django."""
     if error is None:
         return False
-    codes = (*(getattr(error, name, None) for name in ("errno", "sqlstate", "pgcode")), *error.args[:1])
+    codes = (getattr(error, "errno", None), *error.args[:1])
     return code in codes or has_code(error.__cause__, code)

@@ -7,10 +7,10 @@ from enum import StrEnum
 from typing import Any, TypeVar
 from uuid import UUID
 
-from .errors import DedupKeyUnsettled, Invalid, has_code, id_taken, no_transaction, quoted
+from .errors import DedupKeyUnsettled, Invalid, id_taken, no_transaction, quoted
 from .ids import new_id
 from .message import NewMessage, checked
-from .statements import Placeholders, Statements, statements
+from .statements import MARKED, Placeholders, Statements, statements
 
 # One INSERT takes 1000 messages, or fewer when their payloads reach 8 Mi characters.
 BATCH_MAX = 1000
@@ -18,8 +18,6 @@ BATCH_CHARACTERS = 8 << 20
 
 # The row that holds a dedup key may be deleted between insert and look-up. Both are then tried again, up to 10 times.
 TRIES_MAX = 10
-
-_NO_ACTIVE_SQL_TRANSACTION = "25P01"
 
 
 class Insertion(StrEnum):
@@ -130,13 +128,17 @@ async def run_async(flow: Flow, execute: Callable[[str, tuple[str, ...]], Awaita
 
 
 def _insert(sql: Statements, rows: list[Row]) -> Steps[set[str]]:
-    try:
-        inserted = yield sql.publish, (json.dumps(rows, ensure_ascii=False),)
-    except Exception as error:
-        if has_code(error, _NO_ACTIVE_SQL_TRANSACTION):
-            raise no_transaction("inside one") from error
-        raise
-    return {as_text(id) for (id,) in inserted}
+    parameters = (json.dumps(rows, ensure_ascii=False),)
+    for _ in range(2):
+        inserted = yield sql.publish, parameters
+        if not is_marked(inserted):
+            return {as_text(id) for (id,) in inserted}
+    raise no_transaction("inside one")
+
+
+def is_marked(rows: Rows) -> bool:
+    """Whether a guarded insert has only set its marker, and must be sent again."""
+    return bool(rows) and as_text(rows[0][0]) == MARKED
 
 
 def _batches(rows: list[Row]) -> Iterator[list[Row]]:

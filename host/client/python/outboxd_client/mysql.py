@@ -31,6 +31,9 @@ _ROW_BYTES = 600
 _ER_DUP_ENTRY = 1062
 ER_LOCK_DEADLOCK = 1213
 
+# Before MySQL 8.0.22 a locking read needs privileges that a producer lacks.
+_LOCK = "/*!80022 lock in share mode */ /*M! lock in share mode */"
+
 
 class _Values(NamedTuple):
     """A message as one parenthesis of an INSERT."""
@@ -161,9 +164,9 @@ def _still_exists(table: str, place: str, id: str, seq: str | None) -> Steps[boo
     """
     if seq is not None:
         select = f"select 1 from {table} force index (published) where seq = cast({place} as signed) limit 1"
-        return bool((yield f"{select} lock in share mode", (seq,)))
+        return bool((yield f"{select} {_LOCK}", (seq,)))
     # MariaDB's snapshot isolation would fail this read if a relay has claimed the message since.
-    select = f"select 1 from {table} force index (primary) where id = unhex({place}) lock in share mode"
+    select = f"select 1 from {table} force index (primary) where id = unhex({place}) {_LOCK}"
     return bool((yield f"/*M!110602 set statement innodb_snapshot_isolation = off for */ {select}", (id,)))
 
 

@@ -40,12 +40,21 @@ class Statements(NamedTuple):
     """Returns the id if a message has it."""
 
 
-# Arms the table's deferred trigger `outboxd_alone`, which fails an insert that is a transaction of its own.
-_GUARD = """where (
-    select case when pg_current_xact_id_if_assigned() is null
-        then set_config('outboxd.published_first_at', cast(statement_timestamp() as text), true) is not null
-        else true end
-)"""
+MARKED = "marked"
+"""What a guarded `publish` returns instead of ids if it cannot tell yet whether a transaction is open."""
+
+# A transaction that has written nothing may be just this statement. It then inserts nothing, but sets a marker that lasts until
+# the transaction ends. If the statement finds no marker the second time either, no transaction is open.
+_GUARDED = f"""
+with guard as materialized (
+    select pg_current_xact_id_if_assigned() is not null
+        or current_setting('outboxd.transaction', true) is not distinct from '{MARKED}' as is_open
+),
+inserted as ({{insert}})
+select id from inserted
+union all
+select set_config('outboxd.transaction', '{MARKED}', true) from guard where not is_open
+"""
 
 _TEMPLATES = {
     "postgresql": Statements(
@@ -57,9 +66,9 @@ select
     now() + n.expires_ms * interval '1 millisecond'
 from json_to_recordset(cast(cast({first} as text) as json))
     as n (id uuid, topic text, key text, payload text, headers jsonb, dedup_key text, delay_ms bigint, expires_ms bigint)
-{guard}
+where {condition}
 on conflict do nothing
-returning cast(id as text)
+returning cast(id as text) as id
 """,
         duplicate_of="""
 select cast(id as text), topic from {table} where dedup_key = {first} order by topic = {second} desc limit 1
@@ -94,7 +103,7 @@ returning id
 def statements(database: str, placeholders: Placeholders, table: str, *, autocommit: bool = False) -> Statements:
     """The statements for a database, named as SQLAlchemy and Django do.
 
-    Pass `autocommit` if the insert could reach PostgreSQL outside a transaction despite the driver's check. It then fails there.
+    Pass `autocommit` if the insert could reach PostgreSQL outside a transaction despite the driver's check. It is then guarded.
     """
     if database not in _TEMPLATES:
         raise Invalid(f"this is a connection to {database}; outboxd keeps its table in PostgreSQL, MySQL, MariaDB or SQLite")
@@ -103,5 +112,7 @@ def statements(database: str, placeholders: Placeholders, table: str, *, autocom
     path = (schema or "public", name) if database == "postgresql" else ("main", name)
     written = placeholders.escape(".".join('"' + part.replace('"', '""') + '"' for part in path))
     first, second = placeholders.places
-    names = {"table": written, "first": first, "second": second, "guard": _GUARD if autocommit else ""}
-    return Statements(*(template.format(**names) for template in _TEMPLATES[database]))
+    condition = "(select is_open from guard)" if autocommit else "true"
+    names = {"table": written, "first": first, "second": second, "condition": condition}
+    sql = Statements(*(template.format(**names) for template in _TEMPLATES[database]))
+    return sql._replace(publish=_GUARDED.format(insert=sql.publish)) if autocommit else sql

@@ -10,7 +10,7 @@ import psycopg
 import pytest
 from stages import POSTGRES_URL
 
-from outboxd_client import Insertion, Published, publish
+from outboxd_client import Insertion, Invalid, Published, publish
 
 
 @pytest.mark.parametrize(
@@ -56,8 +56,7 @@ def test_a_pipeline_publishes_only_inside_a_transaction() -> None:
     with closing(psycopg.connect(POSTGRES_URL, autocommit=True)) as connection:
         with connection.pipeline(), connection.transaction():
             publish(connection, topic, 1)
-        # The insert fails when the pipeline ends.
-        with pytest.raises(psycopg.Error), connection.pipeline():
+        with pytest.raises(Invalid, match="no transaction is open"), connection.pipeline():
             connection.execute("select 1")
             publish(connection, topic, 2)
 
@@ -65,8 +64,9 @@ def test_a_pipeline_publishes_only_inside_a_transaction() -> None:
         assert connection.execute("select payload from outbox where topic = %s", [topic]).fetchall() == [(1,)]
 
 
-def test_a_transaction_with_immediate_constraints_may_publish_first() -> None:
-    with psycopg.connect(POSTGRES_URL) as connection:
+@pytest.mark.parametrize("autocommit", [False, True])
+def test_a_transaction_with_immediate_constraints_may_publish_first(autocommit: bool) -> None:
+    with psycopg.connect(POSTGRES_URL, autocommit=autocommit) as connection, connection.transaction():
         connection.execute("set constraints all immediate")
 
         assert publish(connection, "orders.created", 1).insertion == "inserted"

@@ -58,7 +58,7 @@ def _check_transaction(connection: Any, was_open: bool | None, outside: Invalid)
     # mysql-connector needs a statement to report autocommit.
     may_autocommit = _is_connector(connection) or not hasattr(connection, "get_autocommit") or connection.get_autocommit()
     if was_open is None and not may_autocommit and (yield from _follows_deadlock(connection)):
-        raise transaction_ended()
+        raise Invalid(f"{transaction_ended()}, or write a row before you publish if you have already rolled back")
     if was_open:
         # An error response has no status flags, so the driver's are stale until a statement succeeds.
         yield "do 0", ()
@@ -88,7 +88,7 @@ def _was_in_transaction(connection: Any) -> bool | None:
 
 
 def _follows_deadlock(connection: Any) -> Steps[bool]:
-    """Whether the previous statement failed with a deadlock."""
+    """Whether the previous statement failed with a deadlock. On MariaDB, a later select that uses no table looks the same."""
     # MariaDB keeps an error until a statement uses a table, even past a rollback. `row_count()` is 0 after a rollback.
     if "MariaDB" in getattr(connection, "get_server_info", str)():
         [(may_have_failed,)] = yield "select row_count() < 0 and not @@in_transaction", ()

@@ -4,7 +4,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from ..errors import no_transaction
-from ..flow import Flow, Plan, Published, Rows, run, run_async
+from ..flow import Flow, Plan, Published, Rows, is_marked, run, run_async
 from ..statements import DOLLAR, PERCENT
 
 if TYPE_CHECKING:
@@ -24,7 +24,16 @@ def on_psycopg(connection: "psycopg.Connection[Any]", plan: Plan) -> list[Publis
     _require_transaction(connection, where)
     # connection.cursor() would use the caller's cursor class and row factory.
     with _checking(psycopg.Cursor, where)(connection, row_factory=tuple_row) as cursor:
-        return run(_flow(connection, plan), lambda sql, values: cursor.execute(sql.encode(), values).fetchall())
+
+        def execute(sql: str, values: tuple[str, ...]) -> Rows:
+            rows = cursor.execute(sql.encode(), values).fetchall()
+            if is_marked(rows) and connection.pgconn.pipeline_status:
+                # Outside a transaction, a pipeline keeps the marker until its next sync.
+                with connection.pipeline() as pipeline:
+                    pipeline.sync()
+            return rows
+
+        return run(_flow(connection, plan), execute)
 
 
 async def on_psycopg_async(connection: "psycopg.AsyncConnection[Any]", plan: Plan) -> list[Published]:
@@ -37,7 +46,11 @@ async def on_psycopg_async(connection: "psycopg.AsyncConnection[Any]", plan: Pla
 
         async def execute(sql: str, values: tuple[str, ...]) -> Rows:
             await cursor.execute(sql.encode(), values)
-            return await cursor.fetchall()
+            rows = await cursor.fetchall()
+            if is_marked(rows) and connection.pgconn.pipeline_status:
+                async with connection.pipeline() as pipeline:
+                    await pipeline.sync()
+            return rows
 
         return await run_async(_flow(connection, plan), execute)
 

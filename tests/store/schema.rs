@@ -296,12 +296,12 @@ fn sqlite_and_postgres_have_the_same_statements() {
     };
     let mut sqlite = names("src/sqlite/sql");
 
-    // RETURNING tells less in SQLite, and a statement changes only one table, so the end of a turn takes several
-    // statements in one transaction.
+    // RETURNING tells less in SQLite, and a statement changes only one table, so the end of a turn and a
+    // copy with a dedup key take several statements in one transaction.
     for extra in ["held.sql", "settle_unordered.sql", "unorder_keys.sql", "resume_head.sql"] {
         assert!(sqlite.remove(extra));
     }
-    for extra in ["add_keys.sql", "forget_keys.sql", "let_go.sql", "hold.sql"] {
+    for extra in ["add_keys.sql", "forget_keys.sql", "let_go.sql", "hold.sql", "free_dedup_keys.sql"] {
         assert!(sqlite.remove(extra));
     }
     // SQLite's planner ignores the values of parameters when it chooses an index.
@@ -322,7 +322,7 @@ fn sqlite_and_postgres_have_the_same_statements() {
     }
     // SQLite sifts and lists in two statements.
     assert!(postgres.remove("sift_failures.sql"));
-    // SQLite adopts no tables, and has no roles, encodings or sequences.
+    // SQLite adopts no tables, and has no roles, encodings, sequences or Citus.
     for extra in [
         "mend.sql",
         "set_aside.sql",
@@ -331,6 +331,7 @@ fn sqlite_and_postgres_have_the_same_statements() {
         "row_security.sql",
         "sequence.sql",
         "missing_insert.sql",
+        "citus_tables.sql",
     ] {
         assert!(postgres.remove(extra));
     }

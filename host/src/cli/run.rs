@@ -27,7 +27,6 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     allow_many_files();
-    let metrics = metrics::install().context("cannot start metrics")?;
     let shutdown = shutdown::on_signal()?;
     if args.once {
         return Ok(exit_code(match config.outboxes.is_empty() {
@@ -35,6 +34,8 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
             false => run_all_once(&config, &shutdown).await?,
         }));
     }
+    // Only the daemon records metrics, because their samples pile up unless it aggregates them.
+    let metrics = metrics::install().context("cannot start metrics")?;
     match Daemon::start(config, &options, load, metrics, &shutdown).await? {
         Some(daemon) => Ok(exit_code(daemon.run(shutdown).await)),
         None => Ok(ExitCode::SUCCESS),

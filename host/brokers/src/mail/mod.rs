@@ -10,7 +10,7 @@ mod text;
 use lettre::Address;
 use lettre::message::header::{self, Header, HeaderName, HeaderValue, Headers};
 use lettre::message::{Mailbox, Mailboxes};
-use outboxd_core::safe_text;
+use outboxd_core::{one_line, safe_text};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -101,7 +101,7 @@ impl Fields {
     /// `null` counts as absent.
     fn take<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>, String> {
         serde_json::from_value(self.0.remove(name).unwrap_or_default())
-            .map_err(|error| format!("field {name:?}: {}", safe_text(&error.to_string(), 200)))
+            .map_err(|error| format!("field {name:?}: {}", one_line(&error.to_string(), 200)))
     }
 }
 

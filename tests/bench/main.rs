@@ -181,7 +181,7 @@ async fn measure(args: &Args) -> Report {
         outboxes::frozen(&stage, &mut report, args.seconds).await;
     }
     if wanted("memory") {
-        memory::measure(&stage, &mut report).await;
+        memory::measure(&stage, &mut report, args.messages).await;
     }
     report
 }

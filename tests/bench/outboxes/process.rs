@@ -39,7 +39,7 @@ impl RelayProcess {
     }
 
     pub fn resident_mib(&self) -> f64 {
-        crate::memory::resident_mib(self.id())
+        crate::memory::resident_mib(self.id()).expect("the relay runs")
     }
 }
 

@@ -21,6 +21,7 @@ pub struct Global {
     #[arg(long, global = true, value_name = "NAME", env = "OUTBOXD_TABLE", hide_env_values = true, help_heading = EVERYWHERE)]
     pub table: Option<String>,
     /// Use only this entry of [outboxes], or one discovered outbox such as tenants/acme. "*" lets a command change all
+    #[allow(rustdoc::broken_intra_doc_links, reason = "this is help text, and the brackets are those of TOML")]
     #[arg(long, global = true, value_name = "NAME", help_heading = EVERYWHERE)]
     pub outbox: Option<String>,
 }

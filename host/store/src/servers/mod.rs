@@ -50,7 +50,7 @@ impl Default for ServerOptions {
 pub enum Prepare {
     /// As [`crate::check_version`].
     Check,
-    /// As [`crate::migrate`].
+    /// As [`crate::migrate()`].
     Migrate,
 }
 

@@ -401,7 +401,10 @@ impl Inner {
     /// Excepted is a relay that stood still and had no chance to notice, and a lease that a person ended.
     fn assert_trusted(&self, claim: &Claim, by: &Link) {
         let lease = self.messages.get(&claim.message.id).and_then(|entry| entry.lease.as_ref());
-        let is_live = lease.is_some_and(|lease| lease.id == claim.lease_id && Instant::now() < lease.until);
+        // If the relay has claimed the message again, the call runs under the new lease.
+        let is_own =
+            |lease: &&Lease| lease.id == claim.lease_id || (lease.is_known && lease.earlier.contains(&claim.lease_id));
+        let is_live = lease.filter(is_own).is_some_and(|lease| Instant::now() < lease.until);
         assert!(
             is_live
                 || by.was_frozen_since(self.granted[&claim.lease_id])

@@ -220,3 +220,15 @@ async fn procedures_with_odd_names_in_another_database_are_replaced_with_their_g
     assert_eq!((procedures.installed.len(), procedures.pending), (1, None));
     assert_eq!(old.grants().await, grants);
 }
+
+#[tokio::test]
+async fn a_relay_starts_while_a_frozen_one_holds_the_migration_lock() {
+    let store = TestStore::mysql().await;
+    let mut frozen = MySqlConnection::connect(&store.options.url).await.unwrap();
+    let lock = "select cast(get_lock(concat('outboxd:', sha2(concat(database(), '.outbox'), 224)), 20) as char)";
+    assert_eq!(texts(&mut frozen, lock).await, ["1"]);
+
+    let started = tokio::time::timeout(Duration::from_secs(30), migrate(&store.options)).await;
+
+    started.expect("it does not wait for the lock").unwrap();
+}

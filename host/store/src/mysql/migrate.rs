@@ -37,6 +37,9 @@ fn migrations() -> [Migration<'static>; 3] {
     ]
 }
 
+/// How long a migration waits for another one. It is less than the minute that a whole migration may take.
+const LOCK_WAIT_S: u64 = 50;
+
 /// A column that tells each of our tables from somebody else's. Tables are never adopted.
 const OWN: [(&str, &str); 5] = [
     ("{versions}", "works_with"),
@@ -111,13 +114,20 @@ async fn update(
         return Ok((plan, Procedures::default()));
     }
     if occasion == Occasion::Command {
-        lock(session, table).await?;
+        lock(session, table, LOCK_WAIT_S).await?;
         return Ok((plan, procedures::install(session, table, Drops::Allowed).await?));
     }
     // Relays do not call the procedures, so no trouble with them stops a relay.
-    if occasion == Occasion::Start && lock(session, table).await.is_ok() {
-        let installed = procedures::install(session, table, Drops::Never).await.unwrap_or_default().installed;
-        installed.iter().for_each(|name| info!("procedure {name} was installed"));
+    if occasion == Occasion::Start {
+        match lock(session, table, 1).await {
+            Ok(()) => {
+                let installed = procedures::install(session, table, Drops::Never).await.unwrap_or_default().installed;
+                installed.iter().for_each(|name| info!("procedure {name} was installed"));
+            }
+            // The lock's holder is installing them. If it has frozen, it must not delay every other relay's start.
+            Err(StoreError::Locked(_)) => return Ok((plan, Procedures::default())),
+            Err(_) => {}
+        }
     }
     if let Ok(finding) = procedures::examine(session, table).await
         && finding.verdict != Verdict::Ok
@@ -128,10 +138,10 @@ async fn update(
 }
 
 /// Waits for other migrations of the table. The lock is held until the connection closes.
-async fn lock(session: &mut Session<'_>, table: &TableName) -> Result<(), StoreError> {
+async fn lock(session: &mut Session<'_>, table: &TableName, wait_s: u64) -> Result<(), StoreError> {
     // The lock of a relay that freezes ends with its connection.
     session.queue(fill!("set wait_timeout = 20"));
-    match session.row(fill!(session.sql.lock_migrations, table.schema(), table.table())).await? {
+    match session.row(fill!(session.sql.lock_migrations, table.schema(), table.table(), wait_s)).await? {
         (true,) => Ok(()),
         (false,) => Err(StoreError::Locked(format!("another migration of table {table} has not ended"))),
     }
@@ -139,7 +149,7 @@ async fn lock(session: &mut Session<'_>, table: &TableName) -> Result<(), StoreE
 
 async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated, StoreError> {
     let (sql, names) = (session.sql, Names::mysql(table));
-    lock(session, table).await?;
+    lock(session, table, LOCK_WAIT_S).await?;
     for own in OWN {
         is_there(session, &names, own).await?;
     }

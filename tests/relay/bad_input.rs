@@ -145,6 +145,26 @@ fn a_database_that_is_down_is_waited_for_and_once_exits_with_1() {
 }
 
 #[test]
+fn sigterm_stops_a_relay_that_waits_for_a_silent_database() {
+    let stage = Stage::sqlite();
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    silent.set_nonblocking(true).expect("a socket");
+    let url = format!("mysql://nobody@{}/none", silent.local_addr().expect("an address"));
+    let mut relay = stage.relay_with(&["--database", &url]);
+    let mut connection = None;
+    assert!(wait_for(PATIENCE, || {
+        connection = silent.accept().ok();
+        connection.is_some()
+    }));
+
+    relay.signal("-TERM");
+
+    // The relay reports the outage if it waits for the connection's timeout.
+    assert!(wait_for(PATIENCE, || !relay.is_running()));
+    assert!(!relay.log().contains("reaching the database fails"), "{}", relay.log());
+}
+
+#[test]
 fn no_output_shows_the_databases_password() {
     let stage = Stage::sqlite();
 

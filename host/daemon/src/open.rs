@@ -55,7 +55,9 @@ pub async fn open_when_reachable(
 ) -> Result<Option<Store>, StoreError> {
     let mut outage = Outage::new("reaching the database");
     loop {
-        match open(config, options).await {
+        // A silent server keeps this waiting for up to a minute. An interrupted migration runs again at the next start.
+        let Some(opened) = shutdown.run_until_cancelled(open(config, options)).await else { return Ok(None) };
+        match opened {
             Ok(store) => {
                 outage.over();
                 return Ok(Some(store));

@@ -97,7 +97,8 @@ fn private_invalid_and_redirecting_urls_fail_only_their_own_endpoints() {
     let shop = Shop::open(Stage::postgres(), "");
     let port = shop.receiver.address().port();
     let hosts = "grants.hosts = [\"http://127.0.0.1:*\", \"http://localhost:*\"]\nretry.max_attempts = 1";
-    shop.write("hooks.toml", &format!("{WEBHOOK}{BY_HEADER}{hosts}"));
+    // Failing endpoints share half of the slots, and `run --once` doesn't wait for a copy that found none.
+    shop.write("hooks.toml", &format!("{WEBHOOK}{BY_HEADER}{hosts}\nlimits.concurrency = 36"));
     let target = shop.receiver.url("/followed");
     shop.receiver.answer(move |request| match request.path.as_str() {
         "/redirects" => Answer::status(307).header("location", &target),
@@ -124,8 +125,9 @@ fn private_invalid_and_redirecting_urls_fail_only_their_own_endpoints() {
 
     let copies = shop.messages(COPIES);
     for (id, words) in cases {
-        let copy = copies.iter().find(|copy| copy["key"] == *id).unwrap();
-        assert!(copy["state"] == "dead" && copy["last_error"].as_str().unwrap().contains(words), "{copy:#}");
+        let own: Vec<_> = copies.iter().filter(|copy| copy["key"] == *id).collect();
+        let dead = own.iter().filter(|copy| copy["state"] == "dead" && copy["last_error"].to_string().contains(words));
+        assert_eq!(dead.count(), 3, "{:#}", json!(own));
     }
     assert!(!log.contains("parked"), "{log}");
     assert_eq!((shop.at("/redirects").len(), shop.at("/globex").len(), shop.receiver.count()), (3, 1, 4));

@@ -40,10 +40,19 @@ fn judge(retention: Option<Duration>, kept: Option<Kept>, per_day: u64) -> Findi
         Some(retention) if kept.oldest > retention.saturating_add(PURGED_WITHIN) => Finding::warn(
             CHECK,
             format!("purging is behind: the oldest was delivered {} ago, but {found}", shown(kept.oldest)),
-            "check that a relay is running and look for \"purg\" in its log, or run \"outboxd purge\"",
+            // Without the flag, the command deletes by its own default instead of the retention.
+            format!(
+                "check that a relay runs without --once and look for \"purg\" in its log, or run \"outboxd purge --older-than {}\"",
+                flag_value(retention)
+            ),
         ),
         _ => Finding::ok(CHECK, found),
     }
+}
+
+/// Writes a time exactly, as one word.
+fn flag_value(time: Duration) -> String {
+    humantime::format_duration(time).to_string().replace(' ', "")
 }
 
 /// Estimates a message's bytes on disk: its content, the other columns, index entries, and the free space in pages.
@@ -70,6 +79,17 @@ mod tests {
         assert!(found(None).ends_with("about 1.00 GB more each day"));
         assert_eq!(found(Some(Duration::ZERO)), "messages are deleted on delivery");
         assert_eq!(judge(None, None, 5).found, "delivered messages are kept forever");
+    }
+
+    #[test]
+    fn the_advised_command_deletes_exactly_what_has_outlived_the_retention() {
+        for retention in [Duration::ZERO, 30 * DAY, 90 * DAY, 400 * DAY + Duration::from_millis(1)] {
+            let advice = judge(Some(retention), kept(1000 * DAY), 0).advice.unwrap();
+
+            let flag = advice.split_once("outboxd purge --older-than ").unwrap().1.trim_end_matches('"');
+            assert!(!flag.contains(' '), "{flag}");
+            assert_eq!(humantime::parse_duration(flag), Ok(retention));
+        }
     }
 
     #[test]

@@ -49,6 +49,16 @@ fn settled_promises_are_outcomes_with_and_without_batches() {
 }
 
 #[test]
+fn an_unexpected_error_among_settled_promises_does_not_send_the_others_again() {
+    let target = Receiver::start();
+    let stage = install(&target, BATCH);
+
+    assert_errors(&stage, &publish(&stage, "settle-an-error"), ["", "TypeError", "two", ""]);
+
+    assert_eq!(target.count(), 4);
+}
+
+#[test]
 fn a_thrown_retry_applies_to_all_messages() {
     let stage = install(&Receiver::start(), BATCH);
 

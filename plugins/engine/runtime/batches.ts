@@ -3,7 +3,7 @@ import type { Ending } from './event_loop.ts';
 import { host } from './host.ts';
 import { shown, thrownText } from './mistakes.ts';
 import type { ContractFailure } from './sdk/failures.ts';
-import { failureOf } from './sdk/failures.ts';
+import { failureOf, retry } from './sdk/failures.ts';
 
 export type Outcome = ContractFailure | undefined;
 
@@ -15,12 +15,22 @@ export function outcomesOf(ending: Ending, count: number): Outcome[] {
   const { returned } = ending;
   if (!Array.isArray(returned)) return forAll(outcomeOf(returned, ''), count);
   if (returned.length !== count) host.exit(`handleBatch returned ${returned.length} outcomes for a batch of ${count}: ${ADVICE}`);
-  return Array.from(returned, (entry) => {
-    // The results of `Promise.allSettled`.
-    if (entry?.status === 'rejected') return thrown(entry.reason);
-    const isFulfilled = entry?.status === 'fulfilled' && 'value' in entry;
-    return outcomeOf(isFulfilled ? entry.value : entry, 'an array that contains ');
+  const entries = Array.from(returned, entryOf);
+  // Ending the call would send the delivered messages again.
+  const hasDelivered = entries.some((entry) => entry === undefined);
+  return entries.map((entry) => {
+    if (typeof entry !== 'string') return entry;
+    return hasDelivered ? failureOf(retry(entry)) : host.exit(entry);
   });
+}
+
+/** Returns one message's outcome, or the text of its unexpected error. The entry may come from `Promise.allSettled`. */
+function entryOf(entry: unknown): Outcome | string {
+  const failed = (error: unknown) => failureOf(error) ?? thrownText(error, 'handleBatch');
+  const settled = Object(entry);
+  if (settled.status === 'rejected') return failed(settled.reason);
+  const value = settled.status === 'fulfilled' && 'value' in settled ? settled.value : entry;
+  return value instanceof Error ? failed(value) : outcomeOf(value, 'an array that contains ');
 }
 
 /** A cancel may be meant for one message, as that of `jsonOf` is, and must not dead-letter the others. */

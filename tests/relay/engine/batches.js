@@ -10,6 +10,8 @@ async function deliver(message) {
 
 const actions = {
   settle: (messages) => Promise.allSettled(messages.map(deliver)),
+  'settle-an-error': (messages) =>
+    Promise.allSettled(messages.map((message) => deliver(message).catch(({ missing }) => missing.field))),
   'retry-all': (messages) => {
     throw retry(`all ${messages.length}`, 1);
   },

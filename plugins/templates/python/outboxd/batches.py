@@ -5,7 +5,7 @@ from typing import cast
 
 from wit_world.imports.messages import Failure_Cancel
 
-from .answers import Failure, failure_of
+from .answers import Failure, failure_of, retry
 from .traps import raised_text, trap
 
 ADVICE = "return nothing, or a list with None, retry(…) or cancel(…) for each message"
@@ -17,12 +17,19 @@ def outcomes_of(result: object, count: int) -> list[Failure | None]:
         entries = cast(Sequence[object], result)
         if len(entries) != count:
             trap(f"handle_batch returned {len(entries)} outcomes for a batch of {count}: {ADVICE}")
+        if any(entry is None for entry in entries):
+            # Ending the call for one message's exception would send the delivered ones again.
+            entries = [retry_if_unexpected(entry) for entry in entries]
         return [outcome_of(entry, "a list that contains ") for entry in entries]
     outcome = outcome_of(result, "")
     # A cancel may be meant for one message, as that of `json_of` is, and must not dead-letter the others.
     if outcome and isinstance(outcome.value, Failure_Cancel) and count > 1:
         return []
     return [outcome] * count
+
+
+def retry_if_unexpected(entry: object) -> object:
+    return (failure_of(entry) or retry(raised_text(entry))) if isinstance(entry, BaseException) else entry
 
 
 def outcome_of(value: object, where: str) -> Failure | None:

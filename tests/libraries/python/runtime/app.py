@@ -20,7 +20,8 @@ import requests
 import urllib3
 import uses_native
 
-from outboxd import Message, json_of, log, post, setting
+from outboxd import Message, cancel, json_of, log, post, setting
+from outboxd.batches import outcomes_of
 
 VERSION = "first version"
 
@@ -190,3 +191,10 @@ async def fail_in_an_executor() -> None:
 
 def an_uncaught_connection_error() -> None:
     httpx.get(setting("tls"))
+
+
+def an_exception_beside_a_delivered_message_is_a_retry() -> None:
+    delivered, unexpected, cancelled = outcomes_of([None, KeyError("total"), cancel("no")], 3)
+    assert delivered is None and unexpected and cancelled
+    assert (type(unexpected.value).__name__, str(unexpected)) == ("Failure_Retry", "KeyError: 'total'")
+    assert type(cancelled.value).__name__ == "Failure_Cancel"

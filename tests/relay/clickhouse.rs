@@ -19,7 +19,8 @@ use crate::stage::Stage;
 const TABLE: &str = "\
 create table shop.events (
     n Int32, at DateTime64(3, 'UTC'), total Decimal(10, 2), paid Bool, note String, tags Array(String), customer UUID,
-    kind Enum8('new' = 1, 'paid' = 2), source IPv4, constraint positive check total >= 0
+    kind Enum8('new' = 1, 'paid' = 2), source IPv4, items UInt8 default 1, share Int32 default intDiv(100, items),
+    constraint positive check total >= 0
 ) engine = MergeTree order by n settings non_replicated_deduplication_window = 1000";
 
 /// Fields as JSON libraries write them, with the value that their column gets.
@@ -39,7 +40,7 @@ const RIGHT: [(&str, &str, &str); 12] = [
 ];
 
 /// Fields that do not fit their column, with a word of the reason.
-const WRONG: [(&str, &str, &str); 8] = [
+const WRONG: [(&str, &str, &str); 9] = [
     ("at", r#""tomorrow""#, "CANNOT_PARSE_DATETIME"),
     ("total", r#""much""#, "Cannot"),
     ("total", "-1", "VIOLATED_CONSTRAINT"),
@@ -47,6 +48,7 @@ const WRONG: [(&str, &str, &str); 8] = [
     ("customer", r#""Ada""#, "CANNOT_PARSE_UUID"),
     ("kind", r#""old""#, "UNKNOWN_ELEMENT_OF_ENUM"),
     ("source", r#""10.0.0""#, "CANNOT_PARSE_IPV4"),
+    ("items", "0", "ILLEGAL_DIVISION"),
     ("totla", "1", "Unknown field"),
 ];
 

@@ -1,6 +1,8 @@
 //! Plugins that take many messages in one call.
 
 mod chaos;
+mod last_attempt;
+mod waiting;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -158,36 +160,6 @@ fn no_message_of_a_batch_can_put_a_secret_into_a_url() {
     assert!(dead["last_error"].to_string().contains("may not ask for a secret"), "{dead:#}");
     assert_delivered_at_first_attempt(&stage, 3);
     assert!(receiver.received().iter().all(|request| request.path == "/rows"));
-}
-
-#[test]
-fn a_batch_ends_at_its_bytes_and_a_larger_message_goes_alone() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
-    install(&stage, &receiver, "batch = { count = 100, bytes = \"1KiB\", wait = \"100ms\" }");
-    let payloads =
-        [300, 300, 5000, 300, 300, 300, 300, 300].map(|bytes| json!({ "text": "x".repeat(bytes) }).to_string());
-    stage.publish_lines("rows", &payloads);
-
-    stage.outboxd(&["run", "--once"]).ok();
-
-    assert_delivered_at_first_attempt(&stage, 8);
-    for batch in receiver.received().iter().map(rows) {
-        let bytes: usize = batch.iter().map(|row| row["text"].as_str().unwrap().len()).sum();
-        assert!(bytes <= 1024 || batch.len() == 1, "{} rows have {bytes} bytes", batch.len());
-    }
-}
-
-#[test]
-fn a_shutdown_delivers_the_batch_that_is_being_collected() {
-    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
-    install(&stage, &receiver, "batch = { count = 100, wait = \"3s\" }");
-    let ids = publish(&stage, 3, &[]);
-    let relay = stage.relay();
-    assert!(wait_for(PATIENCE, || stage.show(&ids[2])["state"] != "pending"));
-
-    assert!(relay.terminate().0.success());
-
-    assert_eq!((listed(&stage, "delivered").len(), sizes(&receiver)), (3, vec![3]));
 }
 
 #[test]

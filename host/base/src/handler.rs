@@ -40,8 +40,8 @@ pub struct CallControl {
     pub endpoints: Option<Arc<dyn Endpoints>>,
     /// The endpoint of an endpoint copy, once the plugin host has loaded and checked it.
     pub recipient: Option<Arc<Recipient>>,
-    /// A batch must not wait for more messages, because the relay won't send enough to fill it.
-    pub ends_batch_wait: bool,
+    /// A batch may wait for more messages until this is cancelled. `None` if the relay won't send enough to fill one.
+    pub batch_wait: Option<CancellationToken>,
 }
 
 /// Reads and writes one message's checkpoint, fenced by its lease. The futures are safe to cancel.

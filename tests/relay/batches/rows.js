@@ -8,6 +8,10 @@ export function handleBatch(messages) {
   while (find('spin'));
   if (find('miscount')) return [undefined, ...rows.map(() => undefined)];
   if (find('save')) save(1);
+  if (find('together')) {
+    const outcome = outcomeOfPost(rows);
+    return rows.map(() => outcome);
+  }
   if (find('alone')) return rows.map((row) => outcomeOfPost([row]));
   post(setting('url') + (find('note')?.path ?? ''), rows);
   return rows.map((row, index) => {

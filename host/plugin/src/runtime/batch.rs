@@ -34,6 +34,7 @@ pub(crate) struct BatchReport {
 }
 
 /// The verdict on one message of a batch.
+#[derive(Clone)]
 pub(crate) struct Judged {
     pub(crate) verdict: Verdict,
     /// The outcome before redaction. Test cases compare with it; it must never be shown.

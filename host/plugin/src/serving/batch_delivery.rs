@@ -1,6 +1,7 @@
 //! Delivers one batch. If its call fails as a whole, the halves are called again until the bad message is alone.
 //!
-//! Only the failure of a call with one message is recorded for that message and for the plugin's health.
+//! Only the failure of a call with one message is recorded for that message and for the plugin's health. A retry of the
+//! whole batch is recorded for all, except for those that it would dead-letter.
 
 use std::sync::Arc;
 
@@ -23,6 +24,8 @@ pub(super) struct Member {
     pub(super) claim: Arc<Claim>,
     pub(super) control: CallControl,
     pub(super) respond: oneshot::Sender<(Handled, Evidence)>,
+    /// The retry of a whole batch that would have used its last attempt. It stands if the search gives up.
+    pub(super) last_retry: Option<Box<(Judged, Arc<Report>)>>,
 }
 
 /// Responds to every member.
@@ -77,7 +80,9 @@ impl Delivery<'_> {
         // If the handler reports a refusal that its only message caused, the plugin and the target are working.
         let has_returned = call.verdict.outcome == Outcome::Success && call.target != Target::Failed;
         let is_explained = |judged: &Judged| has_returned && judged.verdict.evidence == Evidence::None;
-        if !needs_split || (count == 1 && failed.iter().all(|(_, judged)| is_explained(judged))) {
+        if !needs_split && is_retried_as_a_whole(&failed, &call, count) {
+            self.isolate_last_attempts(failed, call);
+        } else if !needs_split || (count == 1 && failed.iter().all(|(_, judged)| is_explained(judged))) {
             failed.into_iter().for_each(|(member, judged)| member.record(version, judged, &call, count));
         } else if count > 1 {
             self.split(failed, count);
@@ -85,6 +90,23 @@ impl Delivery<'_> {
             self.bisection.failed_alone();
             self.isolated.push((member, judged, call));
         }
+    }
+
+    /// The target may be rejecting each request because of one message, which must not dead-letter the others.
+    fn isolate_last_attempts(&mut self, failed: Vec<(Member, Judged)>, call: Arc<Report>) {
+        let (count, mut last_attempts) = (failed.len(), vec![]);
+        for (mut member, judged) in failed {
+            if count == 1 && member.last_retry.is_some() {
+                self.bisection.failed_alone();
+                self.isolated.push((member, judged, call.clone()));
+            } else if count > 1 && member.claim.attempt.0 >= self.version.manifest.retry.max_attempts {
+                member.last_retry = Some(Box::new((judged.clone(), call.clone())));
+                last_attempts.push((member, judged));
+            } else {
+                member.record(self.version, judged, &call, count);
+            }
+        }
+        self.split(last_attempts, count);
     }
 
     fn split(&mut self, failed: Vec<(Member, Judged)>, count: usize) {
@@ -113,9 +135,21 @@ impl Delivery<'_> {
         let error = format!("its batch failed, and so did three other messages of it alone; the last one: {cause}");
         let reason = if let Outcome::Fault { reason, .. } = last.outcome { reason } else { Reason::Retry };
         let outcome = Outcome::Fault { reason, error, blame: Blame::Plugin };
-        // They share the evidence, or a canary would count them as calls that went well.
-        bisection.abandoned().for_each(|member| member.release(outcome.clone(), last.evidence));
+        for mut member in bisection.abandoned() {
+            match member.last_retry.take().map(|retry| *retry) {
+                Some((judged, call)) => member.record(version, judged, &call, 1),
+                // They share the evidence, or a canary would count them as calls that went well.
+                None => member.release(outcome.clone(), last.evidence),
+            }
+        }
     }
+}
+
+/// Whether all `count` messages got the same retry, and nobody asked for a delay, as an overloaded target does.
+fn is_retried_as_a_whole(failed: &[(Member, Judged)], call: &Report, count: usize) -> bool {
+    let outcomes = || failed.iter().map(|(_, judged)| &judged.verdict.outcome);
+    let Some(first @ Outcome::Retry { after: None, .. }) = outcomes().next() else { return false };
+    failed.len() == count && call.retry_after.is_none() && outcomes().all(|outcome| outcome == first)
 }
 
 /// Calls the plugin, and stops the call if any member's lease is lost: another relay may be delivering that message,

@@ -57,7 +57,7 @@ impl Collector {
     /// Delivers a message as part of a batch.
     pub(super) async fn call(self: &Arc<Self>, claim: &Arc<Claim>, control: CallControl) -> (Handled, Evidence) {
         let (respond, response) = oneshot::channel();
-        self.join(Member { claim: claim.clone(), control, respond });
+        self.join(Member { claim: claim.clone(), control, respond, last_retry: None });
         response.await.unwrap_or_else(|_| {
             let error = "outboxd itself failed during a batch, please report it".into();
             (Handled::new(Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host }), Evidence::None)
@@ -76,28 +76,31 @@ impl Collector {
             close(&mut open);
         }
         let batch = open.entry(outbox.clone()).or_insert_with(|| {
-            let (batch, stop) = (Arc::<Batch>::default(), member.control.stop.clone());
-            self.sandbox.threads().spawn(self.clone().run(outbox.clone(), batch.clone(), stop));
+            let (batch, wait) = (Arc::<Batch>::default(), member.control.batch_wait.clone());
+            self.sandbox.threads().spawn(self.clone().run(outbox.clone(), batch.clone(), wait));
             batch
         });
-        if member.control.ends_batch_wait {
+        if member.control.batch_wait.is_none() {
             batch.ready.notify_one();
         }
         let is_full = {
             let (members, bytes) = &mut *batch.members.lock();
             members.push(member);
             *bytes += size;
-            members.len() >= self.limits.count || *bytes >= self.limits.bytes
+            // The relay claims only as many messages of the usual size as fit.
+            members.len() >= self.limits.fitting(bytes.div_ceil(members.len()))
         };
         if is_full {
             close(&mut open);
         }
     }
 
-    /// Delivers a batch once it is full or has waited long enough. It keeps growing until a call is free. `stop` is its
-    /// first member's, and ends the wait when a shutdown runs out of time.
-    async fn run(self: Arc<Self>, outbox: Outbox, batch: Arc<Batch>, stop: CancellationToken) {
-        stop.run_until_cancelled(tokio::time::timeout(self.limits.wait, batch.ready.notified())).await;
+    /// Delivers a batch once it is full or has waited long enough. It keeps growing until a call is free. `wait` is its
+    /// first member's [`CallControl::batch_wait`].
+    async fn run(self: Arc<Self>, outbox: Outbox, batch: Arc<Batch>, wait: Option<CancellationToken>) {
+        if let Some(wait) = wait {
+            wait.run_until_cancelled(tokio::time::timeout(self.limits.wait, batch.ready.notified())).await;
+        }
         let _call = self.calls.acquire().await;
         let _instance = tokio::select! {
             biased;

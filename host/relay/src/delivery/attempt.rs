@@ -160,14 +160,15 @@ impl Attempts {
             threads: self.threads.clone(),
             began: Held { id: claim.message.id, lease_id: claim.lease_id },
         });
+        // Probes and crash suspects come one at a time. A route without batches may lead to a canary with them.
+        let can_fill_batch = route.batch.is_some() && !route.is_parked() && leased.suspect_permit.is_none();
         let call = CallControl {
             stop: lease.stop.clone(),
             checkpoints: Some(checkpoints),
             outbox: self.outbox.clone(),
             endpoints: Some(self.endpoints.clone()),
             recipient: None,
-            // Probes and crash suspects come one at a time. A route without batches may lead to a canary with them.
-            ends_batch_wait: route.batch.is_none() || route.is_parked() || leased.suspect_permit.is_some(),
+            batch_wait: can_fill_batch.then(|| self.stopping.clone()),
         };
         let handled = route.handler.handle(claim, call).await;
         let took = Some(started.elapsed());

@@ -1,0 +1,55 @@
+//! What ends a batch's wait for more messages.
+
+use std::fs;
+
+use outboxd_test_support::receiver::Receiver;
+use outboxd_test_support::wait_for;
+use serde_json::json;
+
+use super::{assert_delivered_at_first_attempt, install, listed, publish, rows, sizes};
+use crate::stage::{PATIENCE, Stage};
+
+#[test]
+fn a_batch_ends_at_its_bytes_and_a_larger_message_goes_alone() {
+    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    install(&stage, &receiver, "batch = { count = 100, bytes = \"1KiB\", wait = \"100ms\" }");
+    let payloads =
+        [300, 300, 5000, 300, 300, 300, 300, 300].map(|bytes| json!({ "text": "x".repeat(bytes) }).to_string());
+    stage.publish_lines("rows", &payloads);
+
+    stage.outboxd(&["run", "--once"]).ok();
+
+    assert_delivered_at_first_attempt(&stage, 8);
+    for batch in receiver.received().iter().map(rows) {
+        let bytes: usize = batch.iter().map(|row| row["text"].as_str().unwrap().len()).sum();
+        assert!(bytes <= 1024 || batch.len() == 1, "{} rows have {bytes} bytes", batch.len());
+    }
+}
+
+#[test]
+fn a_shutdown_delivers_the_batch_that_is_being_collected_although_its_wait_outlasts_the_grace_period() {
+    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let config = fs::read_to_string(stage.config()).unwrap();
+    fs::write(stage.config(), config.replace("grace = \"10s\"", "grace = \"5s\"")).unwrap();
+    install(&stage, &receiver, "batch = { count = 100, wait = \"10s\" }");
+    let ids = publish(&stage, 3, &[]);
+    let relay = stage.relay();
+    assert!(wait_for(PATIENCE, || stage.show(&ids[2])["state"] != "pending"));
+
+    assert!(relay.terminate().0.success());
+
+    assert_eq!((listed(&stage, "delivered").len(), sizes(&receiver)), (3, vec![3]));
+}
+
+#[test]
+fn a_batch_does_not_wait_if_another_message_of_its_size_would_not_fit() {
+    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    install(&stage, &receiver, "batch = { count = 100, bytes = \"1KiB\", wait = \"10s\" }\nlimits.concurrency = 1");
+    // Waiting for each batch would take a quarter of an hour.
+    stage.publish_lines("rows", &vec![json!({ "text": "x".repeat(300) }).to_string(); 300]);
+    let _relay = stage.relay();
+
+    stage.wait_until_delivered(300);
+
+    assert_eq!(sizes(&receiver), [3; 100]);
+}

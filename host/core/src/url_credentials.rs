@@ -23,8 +23,9 @@ struct Parts<'a> {
 
 impl<'a> Parts<'a> {
     fn of(url: &'a str) -> Self {
-        let scheme_end = url.find("://").filter(|at| !url[..*at].contains(['/', '?', '#', '@']));
-        let (scheme, rest) = url.split_at(scheme_end.map_or(0, |at| at + 3));
+        let follows_scheme = |at: &usize| url[..*at].ends_with(':') && url[*at..].starts_with("//");
+        let slashes = url.find(['/', '?', '#', '@']).filter(follows_scheme);
+        let (scheme, rest) = url.split_at(slashes.map_or(0, |at| at + 2));
         let (userinfo, rest) = split_userinfo(rest);
         let (rest, fragment) = rest.split_once('#').unwrap_or((rest, ""));
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -94,7 +95,9 @@ pub fn is_credential_name(name: &str) -> bool {
         "authorization",
         "cookie",
     ];
-    ENDINGS.iter().any(|word| ends_with_word(name, word))
+    // Each header of each request is checked, and most end with another letter.
+    let last = name.bytes().rfind(|byte| !b"-_".contains(byte)).map(|byte| byte.to_ascii_lowercase());
+    ENDINGS.iter().any(|word| word.bytes().next_back() == last && ends_with_word(name, word))
 }
 
 /// The same for a query parameter. Names such as `key` and `sig` are credentials there, but not in a JSON document.
@@ -125,7 +128,8 @@ pub fn url_credentials(url: &str) -> Vec<&str> {
 
 /// Returns the names of a URL's query parameters.
 pub fn query_names(url: &str) -> impl Iterator<Item = &str> {
-    parameters(Parts::of(url).query).map(|(name, _)| name).filter(|name| !name.is_empty())
+    let query = if url.contains('?') { Parts::of(url).query } else { "" };
+    parameters(query).map(|(name, _)| name).filter(|name| !name.is_empty())
 }
 
 /// Formats a request in ASCII for a message's history, without user information, query values, fragment, and path

@@ -74,8 +74,10 @@ impl Redactor {
 
     /// Redacts the tokens that a JSON response hands out.
     pub fn watch_response(&self, body: &[u8]) {
-        let body = String::from_utf8_lossy(&body[..body.len().min(RESPONSE_BYTES_MAX)]);
-        self.0.lock().watch(patterns::credential_fields(&body));
+        let body = &body[..body.len().min(RESPONSE_BYTES_MAX)];
+        if body.contains(&b'"') {
+            self.0.lock().watch(patterns::credential_fields(&String::from_utf8_lossy(body)));
+        }
     }
 
     pub fn redact(&self, text: &str) -> String {

@@ -154,7 +154,7 @@ impl CallEgress {
     ) -> Result<(HeaderMap, OwnedSemaphorePermit), EgressError> {
         let mut headers = policy::strip(headers)?;
         let in_flight = self.start_request()?;
-        for value in headers.values_mut() {
+        for value in headers.values_mut().filter(|value| value.as_bytes().contains(&b'{')) {
             if let Some(filled) = self.fill_in(value, destination)? {
                 *value = filled;
             }

@@ -12,7 +12,8 @@ impl wit::Host for CallState {
     async fn send(&mut self, request: wit::Request) -> wasmtime::Result<Result<wit::Response, wit::HttpError>> {
         let headers = request.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
         self.call.sent_keys().note(&request.method, &request.url, headers);
-        let response = self.host_call.run(send(self.call.egress.clone(), request)).await;
+        let egress = self.call.egress.clone();
+        let response = self.host_call.run(|| send(egress, request)).await;
         Ok(response.map_err(|error| to_wit(&error)))
     }
 }

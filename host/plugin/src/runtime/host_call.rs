@@ -17,13 +17,19 @@ pub(crate) struct HostCall(Arc<Mutex<Option<BoxFuture<'static, ()>>>>);
 
 impl HostCall {
     /// Submits `work`. Only a guest that runs inside [`HostCall::beside`] may await the result.
-    pub(crate) fn run<F>(&self, work: F) -> impl Future<Output = F::Output> + use<F>
+    ///
+    /// It takes a function, which saves a copy of a request's large future.
+    pub(crate) fn run<W, F>(&self, work: W) -> impl Future<Output = F::Output> + use<W, F>
     where
+        W: FnOnce() -> F + Send + 'static,
         F: Future<Output: Send> + Send + 'static,
     {
         let result = Arc::new(Mutex::new(None));
         let written = result.clone();
-        *self.0.lock() = Some(work.map(move |output| *written.lock() = Some(output)).boxed());
+        *self.0.lock() = Some(Box::pin(async move {
+            let output = work().await;
+            *written.lock() = Some(output);
+        }));
         poll_fn(move |_| result.lock().take().map_or(Poll::Pending, Poll::Ready))
     }
 
@@ -57,12 +63,12 @@ mod tests {
     #[tokio::test]
     async fn a_guest_continues_only_when_its_host_call_has_ended() {
         let (host_call, mut polls) = (HostCall::default(), 0);
-        let slow = async {
+        let slow = || async {
             yield_now().await;
             yield_now().await;
             1
         };
-        let mut asks = pin!(async { host_call.run(slow).await + host_call.run(async { 2 }).await });
+        let mut asks = pin!(async { host_call.run(slow).await + host_call.run(|| async { 2 }).await });
         let guest = poll_fn(|cx| {
             polls += 1;
             asks.poll_unpin(cx)

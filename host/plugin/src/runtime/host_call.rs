@@ -11,6 +11,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
+use super::threads::pin_in_place;
+
 /// Work that a guest has submitted and that has not started. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct HostCall(Arc<Mutex<Option<BoxFuture<'static, ()>>>>);
@@ -26,7 +28,7 @@ impl HostCall {
     {
         let result = Arc::new(Mutex::new(None));
         let written = result.clone();
-        *self.0.lock() = Some(Box::pin(async move {
+        *self.0.lock() = Some(pin_in_place(|| async move {
             let output = work().await;
             *written.lock() = Some(output);
         }));

@@ -74,7 +74,7 @@ impl GuestThreads {
         F: Future<Output: Send> + Send + 'static,
     {
         let Runtimes { foreground, background } = self.runtimes();
-        let mut work = Some(Box::pin(work(cpu.clone())));
+        let mut work = Some(pin_in_place(|| work(cpu.clone())));
         let begun = poll_fn(move |cx| {
             let Some(running) = &mut work else { return Poll::Pending };
             match running.as_mut().poll(cx) {
@@ -100,6 +100,11 @@ impl GuestThreads {
     fn runtimes(&self) -> &Runtimes {
         self.runtimes.as_ref().expect("taken only when this is dropped")
     }
+}
+
+/// Builds a future on the heap. `Box::pin` would build it on the stack and copy it, and those of a call have kilobytes.
+pub(super) fn pin_in_place<F>(build: impl FnOnce() -> F) -> Pin<Box<F>> {
+    Box::into_pin(Box::write(Box::new_uninit(), build()))
 }
 
 /// The remainder of a call on the background threads. It enters the foreground runtime when it is polled or dropped, so

@@ -3,6 +3,7 @@
 //! The workers serve all outboxes of a relay, so one never waits for a database on behalf of just one of them.
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -194,7 +195,8 @@ async fn run_worker(first: Leased, route: Route, mut worker: Worker<Leased>) {
 
 async fn deliver(leased: Leased, route: Result<Route, Outcome>, worker: &Worker<Leased>) -> bool {
     let attempts = leased.attempts.clone();
-    attempts.attempt_when_buffered(leased, route, worker).instrument(attempts.span.clone()).await
+    // Pinned first, or `instrument` would copy the large future.
+    pin!(attempts.attempt_when_buffered(leased, route, worker)).instrument(attempts.span.clone()).await
 }
 
 /// Builds the release of a crash suspect that has to wait for another suspect.

@@ -7,7 +7,7 @@ use outboxd_placeholders::Fields;
 
 use crate::answer::{Answer, Verdict, verdict};
 use crate::settings::Settings;
-use crate::signature::{Signatures, signed_content, v1, v1a};
+use crate::signature::{Signatures, signed_content};
 
 wit_bindgen::generate!({ path: "../../wit/v1", world: "plugin", generate_all });
 
@@ -103,14 +103,13 @@ fn signatures(message: &Message, settings: &Settings, timestamp: &str) -> Result
     for secret in &settings.secrets {
         // The secret itself says of which kind it is: a private key is written `whsk_…`.
         let signed = match hmac_sha256(secret, &content) {
-            Err(SignError::WrongKind) => ed25519(secret, &content).map(|signature| (v1a(&signature), None)),
+            Err(SignError::WrongKind) => ed25519(secret, &content).map(|signature| signatures.add_ed25519(&signature)),
             mac => mac.map(|mac| {
                 let decoded = hmac_sha256(&["whsec_", secret].concat(), &content).ok();
-                (v1(&mac), decoded.map(|mac| v1(&mac)))
+                signatures.add_hmac(secret, &mac, decoded.as_deref());
             }),
         };
-        let (signature, decoded) = signed.map_err(|error| later(not_signed(secret, error)))?;
-        signatures.add(secret, signature, decoded);
+        signed.map_err(|error| later(not_signed(secret, error)))?;
     }
     Ok(signatures)
 }

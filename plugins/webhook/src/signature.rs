@@ -9,39 +9,38 @@ pub fn signed_content(id: &str, timestamp: &str, body: &[u8]) -> Vec<u8> {
     [id.as_bytes(), timestamp.as_bytes(), body].join(&b'.')
 }
 
-/// A symmetric signature: an HMAC-SHA-256 over [`signed_content`].
-pub fn v1(mac: &[u8]) -> String {
-    ["v1,", &STANDARD.encode(mac)].concat()
-}
-
-/// An asymmetric signature: Ed25519 over [`signed_content`].
-pub fn v1a(signature: &[u8]) -> String {
-    ["v1a,", &STANDARD.encode(signature)].concat()
-}
-
 /// The signatures of one request, of which a receiver takes whichever fits its key.
 #[derive(Default)]
 pub struct Signatures {
-    all: Vec<String>,
+    /// The value of `webhook-signature`.
+    header: String,
     /// The secrets that can be read in two ways.
     ambiguous: Vec<String>,
 }
 
 impl Signatures {
-    /// Adds a secret's signature, and the one that it makes decoded from base64. They differ for a key without `whsec_`: your own
+    /// Adds a secret's HMAC-SHA-256, and the one that it makes decoded from base64. They differ for a key without `whsec_`: your own
     /// receiver may read it as text, and the libraries of Standard Webhooks read it as base64.
-    pub fn add(&mut self, secret: &str, signature: String, decoded: Option<String>) {
-        if let Some(decoded) = decoded.filter(|decoded| *decoded != signature) {
+    pub fn add_hmac(&mut self, secret: &str, mac: &[u8], decoded: Option<&[u8]>) {
+        self.add("v1,", mac);
+        if let Some(decoded) = decoded.filter(|decoded| *decoded != mac) {
             self.ambiguous.push(secret.into());
-            self.all.extend([signature, decoded]);
-        } else {
-            self.all.push(signature);
+            self.add("v1,", decoded);
         }
+    }
+
+    pub fn add_ed25519(&mut self, signature: &[u8]) {
+        self.add("v1a,", signature);
+    }
+
+    fn add(&mut self, version: &str, signature: &[u8]) {
+        let separator = if self.header.is_empty() { "" } else { " " };
+        self.header = [&self.header, separator, version, &STANDARD.encode(signature)].concat();
     }
 
     /// `webhook-signature`, unless nothing is signed.
     pub fn header(&self) -> Option<String> {
-        (!self.all.is_empty()).then(|| self.all.join(" "))
+        (!self.header.is_empty()).then(|| self.header.clone())
     }
 
     /// Advice for a refusal of the signatures by a receiver that reads only one.
@@ -68,19 +67,22 @@ mod tests {
 
         let mac = Hmac::<sha2::Sha256>::new_from_slice(&key).unwrap().chain_update(&content).finalize().into_bytes();
 
-        assert_eq!(v1(&mac), "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
+        let mut signatures = Signatures::default();
+        signatures.add_hmac("KEY", &mac, None);
+        assert_eq!(signatures.header().unwrap(), "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
     }
 
     #[test]
     fn a_key_that_can_be_read_in_two_ways_has_two_signatures_and_a_refusal_says_so() {
         let mut signatures = Signatures::default();
-        signatures.add("PREFIXED", "v1,a".into(), Some("v1,a".into()));
-        signatures.add("TEXT", "v1,b".into(), None);
+        signatures.add_hmac("PREFIXED", b"a", Some(b"a"));
+        signatures.add_hmac("TEXT", b"b", None);
+        signatures.add_ed25519(b"e");
         assert_eq!(signatures.hint(401), None);
 
-        signatures.add("BOTH", "v1,c".into(), Some("v1,d".into()));
+        signatures.add_hmac("BOTH", b"c", Some(b"d"));
 
-        assert_eq!(signatures.header().unwrap(), "v1,a v1,b v1,c v1,d");
+        assert_eq!(signatures.header().unwrap(), "v1,YQ== v1,Yg== v1a,ZQ== v1,Yw== v1,ZA==");
         assert!(signatures.hint(401).unwrap().contains("\"BOTH\""));
         assert_eq!(signatures.hint(500), None);
         assert_eq!(Signatures::default().header(), None);

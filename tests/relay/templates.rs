@@ -53,6 +53,26 @@ fn a_build_names_what_is_missing() {
     }
 }
 
+/// The templates of the other languages run their own test case with a 401, in `languages.rs`.
+#[test]
+fn a_new_handler_cancels_only_if_the_target_rejects_the_message_itself() {
+    let stage = Stage::sqlite();
+    for (file, cases) in [("plugins/orders.ts", "orders.tests"), ("plugins/mail.js", "mail.tests")] {
+        stage.outboxd(&["plugin", "new", file]).ok();
+        for status in [302, 400, 401, 403, 404, 408, 409, 422, 429, 500] {
+            let outcome = if matches!(status, 400 | 422) { "cancel" } else { "retry" };
+            let message = json!({ "payload": { "id": 7, "total": 12.5 } });
+            let case =
+                json!({ "message": message, "replies": [{ "status": status }], "expect": { "outcome": outcome } });
+            std::fs::write(stage.plugins().join(format!("{cases}/status-{status}.json")), case.to_string()).unwrap();
+        }
+    }
+
+    let tested = stage.outboxd(&["plugin", "test", "plugins"]).ok();
+
+    assert_eq!(tested.matches("ok      status-").count(), 20, "{tested}");
+}
+
 #[test]
 fn a_core_module_that_cannot_become_a_plugin_fails_in_one_line() {
     let stage = Stage::sqlite();

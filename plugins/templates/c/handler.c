@@ -14,8 +14,9 @@ bool deliver(const outboxd_message *message, outboxd_failure *failure)
         return false;
     if (answer->status < 300)
         return true;
+    // Cancel only if the target rejects this order. Other errors, such as a 401, can clear.
+    if (answer->status == 400 || answer->status == 422)
+        return cancel(failure, "HTTP %d: %s", answer->status, answer->text);
     // Retry after the target's Retry-After delay, or with the default backoff.
-    if (answer->status == 429 || answer->status >= 500)
-        return retry(failure, answer->retry_after_ms, "HTTP %d", answer->status);
-    return cancel(failure, "HTTP %d: %s", answer->status, answer->text);
+    return retry(failure, answer->retry_after_ms, "HTTP %d", answer->status);
 }

@@ -23,11 +23,12 @@ func deliver(order Order, _ outboxd.Message) error {
 		return err
 	case answer.Status < 300:
 		return nil
-	case answer.Status == 429 || answer.Status >= 500:
-		// Retry after the target's Retry-After delay, or with the default backoff.
-		return outboxd.Retry(answer.RetryAfter(), "HTTP %d", answer.Status)
+	case answer.Status == 400 || answer.Status == 422:
+		// Cancel only if the target rejects this order. Other errors, such as a 401, can clear.
+		return outboxd.Cancel("HTTP %d: %s", answer.Status, answer.Body)
 	}
-	return outboxd.Cancel("HTTP %d: %s", answer.Status, answer.Body)
+	// Retry after the target's Retry-After delay, or with the default backoff.
+	return outboxd.Retry(answer.RetryAfter(), "HTTP %d", answer.Status)
 }
 
 func main() {}

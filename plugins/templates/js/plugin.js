@@ -9,7 +9,8 @@ export function handle(message) {
 
   const answer = post(setting('url'), order, { 'idempotency-key': idempotencyKey('order') });
   if (answer.status < 300) return;
+  // Cancel only if the target rejects this order. Other errors, such as a 401, can clear.
+  if (answer.status === 400 || answer.status === 422) throw cancel(`HTTP ${answer.status}: ${answer.text}`);
   // Retry after the target's Retry-After delay, or with the default backoff.
-  if (answer.status === 429 || answer.status >= 500) throw retry(`HTTP ${answer.status}`, answer.retryAfterMs);
-  throw cancel(`HTTP ${answer.status}: ${answer.text}`);
+  throw retry(`HTTP ${answer.status}`, answer.retryAfterMs);
 }

@@ -12,7 +12,8 @@ def handle(message: Message) -> None:
     answer = post(setting("url"), order, {"idempotency-key": idempotency_key("order")})
     if answer.status < 300:
         return
+    # Cancel only if the target rejects this order. Other errors, such as a 401, can clear.
+    if answer.status in (400, 422):
+        raise cancel(f"HTTP {answer.status}: {answer.text}")
     # Retry after the target's Retry-After delay, or with the default backoff.
-    if answer.status == 429 or answer.status >= 500:
-        raise retry(f"HTTP {answer.status}", answer.retry_after_ms)
-    raise cancel(f"HTTP {answer.status}: {answer.text}")
+    raise retry(f"HTTP {answer.status}", answer.retry_after_ms)

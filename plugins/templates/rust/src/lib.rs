@@ -16,8 +16,9 @@ fn deliver(order: Order, _message: &Message) -> Result<(), Failure> {
     let answer = request.json(&order)?.send()?;
     match answer.status {
         200..=299 => Ok(()),
+        // Cancel only if the target rejects this order. Other errors, such as a 401, can clear.
+        400 | 422 => Err(cancel(format!("HTTP {}: {}", answer.status, answer.text()))),
         // Retry after the target's Retry-After delay, or with the default backoff.
-        429 | 500..=599 => Err(retry(format!("HTTP {}", answer.status), answer.retry_after())),
-        status => Err(cancel(format!("HTTP {status}: {}", answer.text()))),
+        status => Err(retry(format!("HTTP {status}"), answer.retry_after())),
     }
 }

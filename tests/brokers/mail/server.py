@@ -67,8 +67,10 @@ class Handler:
 
     async def handle_DATA(self, server: SMTP, session: Session, envelope: Envelope) -> str:
         content = envelope.original_content or b""
-        if b"Subject: spam" in content:
-            return "554 5.7.1 Looks like spam"
+        if b"Subject: malformed" in content:
+            return "554 5.6.0 Invalid header"
+        if b"Subject: limit" in content and self.is_first("limit"):
+            return "554 Message rejected: Sending paused for this account."
         report(sender=envelope.mail_from, to=envelope.rcpt_tos, peer=session.peer, **parsed(content))
         if b"Subject: cut" in content and self.is_first("cut") and server.transport:
             server.transport.close()

@@ -138,11 +138,11 @@ fn only_a_rejected_recipient_or_content_cancels() {
     let relay = post.stage.relay();
 
     let unknown = post.cancelled(&post.publish(json!("unknown@a.test"), "Hi"));
-    let spam = post.cancelled(&post.publish(json!("ada@a.test"), "spam"));
+    let malformed = post.cancelled(&post.publish(json!("ada@a.test"), "malformed"));
     let id = post.publish(json!("foreign@a.test"), "Hi");
 
     assert!(unknown.ends_with("rejected the recipient unknown@a.test: 550 5.1.1 No such user"), "{unknown}");
-    assert!(spam.ends_with("rejected the email: 554 5.7.1 Looks like spam"), "{spam}");
+    assert!(malformed.ends_with("rejected the email: 554 5.6.0 Invalid header"), "{malformed}");
     post.stage.wait_for_retry(&id, &["denied", "Relay access denied"]);
     relay.terminate();
     for (from, words) in [("stranger@shop.test", "rejected the sender"), ("ceo@shop.test", "is not granted")] {
@@ -152,6 +152,16 @@ fn only_a_rejected_recipient_or_content_cancels() {
         relay.terminate();
     }
     assert_eq!(post.emails(), [] as [Value; 0]);
+}
+
+#[test]
+fn a_permanent_error_that_may_be_about_the_account_is_retried() {
+    let Some(post) = Post::start("") else { return };
+    let _relay = post.stage.relay();
+
+    let shown = post.stage.wait_until(&post.publish(json!("ada@a.test"), "limit"), "delivered");
+
+    assert!(shown.to_string().contains("Sending paused for this account"), "{shown:#}");
 }
 
 #[test]

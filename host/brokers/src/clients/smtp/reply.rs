@@ -6,10 +6,6 @@ use outboxd_core::safe_text;
 
 use crate::message::SendError;
 
-/// Servers that send no telling status code use these words for a problem of the account or the sender.
-const ABOUT_THE_SENDER: [&str; 8] =
-    ["relay", "sender", "sendas", "from address", "not verified", "authenticat", "sending limit", "sending quota"];
-
 #[derive(Debug)]
 pub(super) struct Reply {
     pub(super) code: u16,
@@ -47,27 +43,20 @@ impl Reply {
         }
     }
 
-    /// Many servers report a missing login or a forbidden sender only after a recipient or the content. Taking that for
-    /// the email's fault would dead-letter every email.
+    /// Servers also report a missing login, a forbidden sender or an account's limit after a recipient or the content,
+    /// in any words. Taking that for the email's fault would dead-letter every email, so only codes that have no other
+    /// meaning count (RFC 3463).
     fn blames_the_email(&self, step: Step) -> bool {
-        let text = self.lines.join(" ").to_lowercase();
-        let status = text.split([' ', ':']).next().and_then(|word| word.strip_prefix("5.")?.split_once('.'));
-        // Amazon SES and Microsoft 365 report these with statuses that would otherwise mean a recipient or the content.
-        let is_about_the_account = text.contains("not authorized to perform")
-            || text.contains("outboundspam")
-            || (text.contains("storedrv.submission") && text.contains("quotaexceeded"));
-        match (self.code, status) {
-            _ if step == Step::Session || is_about_the_account => false,
-            // Too many recipients, which says nothing about this one (RFC 5321, 4.5.3.1.10).
-            (_, Some(("5", "3"))) | (552, None) if step == Step::Recipient => false,
-            (503 | 530 | 534 | 535 | 538, _) => false,
-            // RFC 3463: the sender's address, and a congested system, which Gmail uses for its daily limit.
-            (_, Some(("1", "7" | "8") | ("4", "5"))) => false,
-            // The recipient's address or mailbox, the size, and the format.
-            (_, Some(("1", "1" | "2" | "3" | "6" | "10") | ("2", "1" | "2" | "3") | ("3", "4") | ("6", _))) => true,
-            // Policy. After the content, this is usually a spam or virus filter.
-            (_, Some(("7", _))) if step == Step::Recipient => false,
-            _ => !ABOUT_THE_SENDER.iter().any(|words| text.contains(words)),
+        let first_word = self.lines.first().and_then(|line| line.split([' ', ':']).next());
+        match (step, first_word.and_then(|word| word.strip_prefix("5.")?.split_once('.'))) {
+            (Step::Session, _) => false,
+            // The recipient's address, the size, and the format.
+            (_, Some(("1", "1" | "2" | "3" | "6" | "10") | ("2", "3") | ("3", "4") | ("6", _))) => true,
+            // A disabled or full mailbox. After the content, it can be the sender's own.
+            (Step::Recipient, Some(("2", "1" | "2"))) => true,
+            // The address is malformed, or its user has moved (RFC 5321, 4.2.3).
+            (Step::Recipient, None) => matches!(self.code, 501 | 551),
+            _ => false,
         }
     }
 }
@@ -84,13 +73,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_permanent_error_about_a_recipient_or_the_content_is_final() {
+    fn only_a_code_that_blames_a_recipient_or_the_content_is_final() {
         for (step, code, text, expected) in [
             (Recipient, 550, "5.1.1 <sender@a.test>: User unknown in relay recipient table", "refused"),
-            (Recipient, 550, "no such user", "refused"),
+            (Recipient, 550, "no such user", "denied"),
+            (Recipient, 501, "malformed address", "refused"),
             (Recipient, 501, "5.1.3 Bad recipient address syntax", "refused"),
             (Content, 552, "5.3.4 Message size exceeds fixed limit", "refused"),
-            (Content, 554, "5.7.1 Spam message rejected", "refused"),
+            (Content, 550, "5.6.0 Invalid header", "refused"),
+            (Content, 554, "5.7.1 Spam message rejected", "denied"),
+            (Content, 554, "Message rejected: Sending paused for this account.", "denied"),
+            (Content, 550, "5.4.6 Unusual sending activity detected.", "denied"),
+            (Content, 550, "5.7.0 Too many emails per second.", "denied"),
+            (Recipient, 550, "Connection frequency limited", "denied"),
             (Session, 550, "no such user", "denied"),
             (Recipient, 530, "Must issue a STARTTLS command first", "denied"),
             (Recipient, 554, "5.7.1 <a@a.test>: Access denied", "denied"),

@@ -145,7 +145,7 @@ impl Broker {
         let (state, error) = match self.link.state() {
             State::Connecting => ("connecting", None),
             State::Up(session) => session.connection.obstacle().map_or(("up", None), |error| ("down", Some(error))),
-            State::Down(error) => ("down", Some(error)),
+            State::Down(error) | State::Rejected(error, _) => ("down", Some(error)),
         };
         BrokerInfo {
             name: self.name.clone(),

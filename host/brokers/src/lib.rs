@@ -8,6 +8,7 @@
 //! broker.rs              sends one message or many, and counts the results
 //! link.rs, session.rs    the current connection, and one send over it
 //! keeper.rs, renewal.rs  connect, check and reconnect; replace a connection that still works
+//! rejections.rs          what follows a rejected login; login_backoff.rs has the delays
 //! route.rs               lookups, SSRF protection and the time limit for connecting
 //! login.rs, tls.rs       credentials and certificates, read for each new connection; token.rs for named credentials
 //! clients/               one module for each protocol, behind the trait of connection.rs (most have a build feature)
@@ -22,9 +23,12 @@ mod kafka_properties;
 mod keeper;
 mod link;
 mod login;
+#[doc(hidden)]
+pub mod login_backoff;
 mod mail;
 mod message;
 mod options;
+mod rejections;
 mod renewal;
 mod route;
 mod session;

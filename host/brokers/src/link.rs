@@ -12,6 +12,8 @@ use super::session::{Failed, Session};
 
 /// The shortest wait for a connection. A send that is repeated on a new connection gets this much extra time.
 const CONNECTION_WAIT_MIN: Duration = Duration::from_secs(6);
+/// A send waits for the next login if that is this close, and otherwise fails immediately.
+const LOGIN_WAIT_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) struct Link {
     pub(crate) route: Route,
@@ -28,6 +30,8 @@ pub(crate) enum State {
     Up(Arc<Session>),
     /// The last attempt to connect failed.
     Down(SendError),
+    /// The last login was rejected. The same credentials are not tried before this time.
+    Rejected(SendError, Instant),
 }
 
 impl Link {
@@ -110,7 +114,8 @@ impl Link {
         let mut changes = self.state.subscribe();
         match self.state() {
             State::Up(session) if !session.is_lost() && !session.connection.needs_renewal() => return Ok(session),
-            State::Up(_) | State::Down(_) => self.hurry.notify_one(),
+            State::Rejected(error, until) if until > Instant::now() + LOGIN_WAIT_MAX => return Err(error),
+            State::Up(_) | State::Down(_) | State::Rejected(..) => self.hurry.notify_one(),
             State::Connecting => {}
         }
         let wait = CONNECTION_WAIT_MIN.max(self.route.options.timeout * 3 / 4);
@@ -118,7 +123,7 @@ impl Link {
         timeout(wait, tried).await.ok();
         match self.state() {
             State::Up(session) if !session.is_lost() => Ok(session),
-            State::Down(error) => Err(error),
+            State::Down(error) | State::Rejected(error, _) => Err(error),
             State::Up(_) | State::Connecting => {
                 Err(SendError::Unavailable(format!("no connection in {}", humantime::format_duration(wait))))
             }

@@ -9,11 +9,12 @@ use std::time::Duration;
 use futures::future::join_all;
 use outboxd_base::outage::Outage;
 use outboxd_core::connection::BROKER_AGE_MAX;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
 use super::connection::isolated;
 use super::link::{Link, State};
+use super::rejections::{Rejections, Secrets};
 use super::route::Route;
 use super::session::Session;
 
@@ -30,10 +31,26 @@ enum Reason {
 /// The addresses of each server in the URL. A failed lookup leaves its set empty.
 type Addresses = Vec<BTreeSet<SocketAddr>>;
 
+/// The last login that the broker rejected.
+struct Rejected {
+    secrets: Secrets,
+    until: Instant,
+    /// [`Session::sends`] at that time.
+    sends: u64,
+}
+
+impl Rejected {
+    /// The same secrets are tried again only after their delay, and only for a connection that is in use.
+    fn forbids(&self, secrets: Secrets, old: &Session) -> bool {
+        self.secrets == secrets && (Instant::now() < self.until || self.sends == old.sends())
+    }
+}
+
 /// Waits until `old` has been replaced in the link, and returns its successor.
 pub(crate) async fn renew(link: &Link, old: &Session, name: &str) -> Arc<Session> {
     let mut outage = Outage::new(format!("renewing the connection to broker {name:?}"));
     let mut names: Vec<Name> = look_up(&link.route).await.into_iter().map(Name::new).collect();
+    let (mut rejections, mut rejected) = (Rejections::default(), None::<Rejected>);
     loop {
         sleep(INTERVAL).await;
         let reason = if link.route.options.fingerprint() != old.credentials {
@@ -45,11 +62,18 @@ pub(crate) async fn renew(link: &Link, old: &Session, name: &str) -> Arc<Session
         } else {
             continue;
         };
-        if !may_replace(old, reason) {
+        let (secrets, sends) = (Secrets::of(&link.route), old.sends());
+        if !may_replace(old, reason) || rejected.as_ref().is_some_and(|rejected| rejected.forbids(secrets, old)) {
             continue;
         }
-        let Ok(new) = isolated(Session::open(link.route.clone())).await.map_err(|error| outage.note(&error)) else {
-            continue;
+        let new = match isolated(Session::open(link.route.clone())).await {
+            Ok(new) => new,
+            Err(error) => {
+                outage.note(&error);
+                let until = rejections.note(&link.route, secrets, &error);
+                rejected = until.map(|until| Rejected { secrets, until, sends });
+                continue;
+            }
         };
         outage.over();
         if hand_over(link, old, &new, reason).await {
@@ -177,6 +201,21 @@ mod tests {
         let later = hand_over(&link, &old, &new, Reason::Age).await;
 
         assert_eq!([in_flight, after_timeout, for_credentials, later], [false, false, true, true]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rejected_secrets_are_tried_again_only_after_their_delay_and_for_a_connection_in_use() {
+        let route = |url| Route { options: BrokerOptions::from_url(url).unwrap(), guard: Arc::new(|_| Ok(())) };
+        let (wrong, changed) = (route("amqp://u:wrong@a"), route("amqp://u:changed@a"));
+        let old = Session::new(Arc::new(Fake { is_blocked: false }), wrong.options.fingerprint());
+        let (secrets, delay) = (Secrets::of(&wrong), Duration::from_secs(60));
+        let [soon, late] =
+            [Duration::ZERO, delay].map(|delay| Rejected { secrets, until: Instant::now() + delay, sends: 0 });
+        assert!(soon.forbids(secrets, &old) && !late.forbids(Secrets::of(&changed), &old));
+
+        old.send(&Outgoing::default(), delay).await.ok();
+
+        assert!(!soon.forbids(secrets, &old) && late.forbids(secrets, &old));
     }
 
     /// Whether a name has moved after these lookups, of which an empty one has failed.

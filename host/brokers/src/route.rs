@@ -96,7 +96,7 @@ impl Route {
 
     /// Reports `token` as rejected if that is what `error` means.
     pub(crate) fn note_login_error(&self, error: &SendError, token: Option<&SecretString>) {
-        if let (SendError::Denied(_), Some(source), Some(token)) = (error, &self.options.credential, token) {
+        if let (true, Some(source), Some(token)) = (error.is_rejected_login(), &self.options.credential, token) {
             source.reject(token);
         }
     }

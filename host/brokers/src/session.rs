@@ -119,6 +119,11 @@ impl Session {
         self.abandoned.is_cancelled() || self.connection.is_lost()
     }
 
+    /// A number that grows while the connection is in use.
+    pub(crate) fn sends(&self) -> u64 {
+        self.confirmed.load(Ordering::Relaxed) + u64::from(self.failures.load(Ordering::Relaxed))
+    }
+
     pub(crate) fn is_worn_out(&self) -> bool {
         self.connection.needs_renewal() || self.failures.load(Ordering::Relaxed) >= FAILURES_MAX
     }

@@ -23,6 +23,16 @@ pub trait TokenSource: Debug + Send + Sync {
 
     /// The error of the last request for a token, if that failed or is still waiting.
     fn failure(&self) -> Option<String>;
+
+    /// Whether there is no token because the token endpoint rejects the credential's own secret.
+    fn is_rejected(&self) -> bool {
+        false
+    }
+
+    /// A number that changes whenever the credential's settings or secrets do.
+    fn revision(&self) -> u64 {
+        0
+    }
 }
 
 #[derive(Clone, Debug)]

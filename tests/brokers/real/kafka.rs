@@ -91,6 +91,19 @@ fn a_message_dies_only_if_kafka_refuses_it_alone() {
 }
 
 #[test]
+fn an_error_that_does_not_blame_the_record_is_not_final() {
+    let Some(peer) = Peer::start(Kafka) else { return };
+    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let _relay = stage.relay();
+
+    for error in [RD_KAFKA_RESP_ERR_TOPIC_EXCEPTION, RD_KAFKA_RESP_ERR_UNSUPPORTED_FOR_MESSAGE_FORMAT] {
+        peer.mock().cluster().request_errors(Produce, &[error, error]);
+
+        stage.deliver(&topic);
+    }
+}
+
+#[test]
 fn a_producer_that_is_fenced_or_out_of_step_is_replaced() {
     for error in [RD_KAFKA_RESP_ERR_PRODUCER_FENCED, RD_KAFKA_RESP_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER] {
         let Some(peer) = Peer::start(Kafka) else { return };

@@ -14,6 +14,7 @@ mod operator;
 mod outbound_proxy;
 mod rabbitmq;
 mod redis;
+mod rejected_logins;
 mod smtp;
 mod tokens;
 
@@ -32,7 +33,8 @@ macro_rules! as_every_broker {
             connections::a_closed_or_silent_connection_fails_no_send,
             connections::an_old_connection_is_replaced_without_a_failed_send,
             events::a_cloudevent_arrives_as_the_binding_says,
-            logins::certificates_and_passwords_are_checked
+            logins::certificates_and_passwords_are_checked,
+            rejected_logins::a_rejected_password_is_tried_rarely_and_a_changed_one_at_once
         );
 
         #[test]

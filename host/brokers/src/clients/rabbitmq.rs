@@ -28,6 +28,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::connection::{Connection, Pending, send_each};
 use crate::message::{AmqpProperty, Outgoing, SendError};
 use crate::options::{Protocol, Server};
+use crate::rejections::LOGIN_REFUSED;
 use crate::route::Route;
 
 /// A silent connection ends after two heartbeats. Seconds.
@@ -100,10 +101,13 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<lapi
         async move |_, _| stream.lock().take().ok_or_else(|| std::io::Error::other("the connection ended").into());
     let properties = ConnectionProperties::default().with_connection_name("outboxd".into());
     lapin::Connection::connector(uri, runtime, once, properties).await.map_err(|error| match close_reason(&error) {
-        Some((
-            AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED) | AMQPErrorKind::Hard(AMQPHardError::NOTALLOWED),
-            why,
-        )) => SendError::Denied(format!("the login is refused: {why}")),
+        Some((AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED), why)) => {
+            SendError::Denied(format!("{LOGIN_REFUSED}: {why}"))
+        }
+        // The password was accepted. The virtual host is missing, forbidden or at its limit of connections.
+        Some((AMQPErrorKind::Hard(AMQPHardError::NOTALLOWED), why)) => {
+            SendError::Denied(format!("the connection is not allowed: {why}"))
+        }
         _ => unavailable(error),
     })
 }

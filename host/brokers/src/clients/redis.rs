@@ -23,6 +23,7 @@ use secrecy::{ExposeSecret as _, SecretString};
 use crate::connection::{Connection, Pending, send_each};
 use crate::message::{Outgoing, SendError};
 use crate::options::{Protocol, RedisOptions, Server};
+use crate::rejections::LOGIN_REFUSED;
 use crate::route::Route;
 
 /// Adds an entry unless its id is remembered. A script is not rolled back, so the id is written last: an id without its
@@ -35,8 +36,6 @@ return entry";
 
 /// A message follows this many redirections and changes of a cluster. Later tries are the relay's.
 const CLUSTER_RETRIES: u32 = 3;
-
-const LOGIN_REFUSED: &str = "the login is refused";
 
 pub(super) struct Redis {
     dialer: Dialer,

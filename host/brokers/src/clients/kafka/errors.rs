@@ -4,6 +4,7 @@
 use rdkafka::error::RDKafkaErrorCode as Code;
 
 use crate::message::SendError;
+use crate::rejections::LOGIN_REFUSED;
 
 pub(super) const NO_RESPONSE: &str = "the server does not respond";
 
@@ -20,8 +21,10 @@ pub(super) fn connection_error(line: &str, is_login: bool) -> SendError {
     let (line, state) = line.rsplit_once(" (after ").unwrap_or((line, ""));
     let named = line.split_once(": ").and_then(|(name, reason)| Some((name.rsplit_once('/')?.0, reason)));
     let reason = named.map_or(line, |(_, reason)| reason);
-    let error = match is_login {
-        true => SendError::Denied(format!("the login is refused: {reason}")),
+    // librdkafka also reports a connection that breaks during the SASL handshake as an authentication error.
+    let is_cut = ["Local: Broker transport failure", "Local: Timed out"].iter().any(|words| reason.contains(words));
+    let error = match is_login && !is_cut {
+        true => SendError::Denied(format!("{LOGIN_REFUSED}: {reason}")),
         false => SendError::Unavailable(explain(reason, state)),
     };
     match named {
@@ -82,6 +85,14 @@ mod tests {
     #[test]
     fn a_code_is_described_without_its_constant() {
         assert_eq!(describe(Code::MessageSizeTooLarge), "message size too large");
+    }
+
+    #[test]
+    fn a_connection_that_breaks_during_the_login_is_not_a_rejected_login() {
+        let is_rejected = |reason| connection_error(&format!("sasl_ssl://a:1/2: {reason}"), true).is_rejected_login();
+
+        assert!(is_rejected("SASL authentication error: Invalid username or password"));
+        assert!(!is_rejected("SASL PLAIN mechanism handshake failed: Local: Broker transport failure"));
     }
 
     #[test]

@@ -22,6 +22,8 @@ use crate::options::Protocol;
 
 /// librdkafka repeats an error every 30 s while it lasts.
 const TROUBLE_LASTS: Duration = Duration::from_secs(40);
+/// A wait for the first connection ends this soon after its caller has given up.
+const CONNECTION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) struct Producer {
     /// None only while this is dropped.
@@ -30,6 +32,8 @@ pub(super) struct Producer {
     /// The cluster has forgotten or fenced this producer's ID. librdkafka does not always ask for a new one, and every
     /// later message would fail.
     is_fenced: AtomicBool,
+    /// The client logs in with SASL, and no metadata has been requested yet.
+    awaits_login: AtomicBool,
 }
 
 /// The reason why a record was not acknowledged.
@@ -66,7 +70,8 @@ impl Producer {
             }
             error => SendError::Unavailable(error.to_string()),
         })?;
-        Ok(Producer { client: Some(client), trouble, is_fenced: AtomicBool::new(false) })
+        let awaits_login = AtomicBool::new(config.properties.get("sasl.mechanism").is_some());
+        Ok(Producer { client: Some(client), trouble, is_fenced: AtomicBool::new(false), awaits_login })
     }
 
     fn client(&self) -> &FutureProducer<Listener> {
@@ -118,8 +123,9 @@ impl Producer {
             Code::MessageSizeTooLarge
             | Code::MessageBatchTooLarge
             | Code::InvalidRecord
-            | Code::InvalidDifferentRecord
-            | Code::InvalidTopic => SendError::Refused(why),
+            | Code::InvalidDifferentRecord => SendError::Refused(why),
+            // The name has passed our own check, so the topic is internal or collides with another.
+            Code::InvalidTopic => SendError::Denied(format!("{why}; choose another topic")),
             Code::QueueFull => SendError::Unavailable(why),
             Code::MessageTimedOut | Code::OperationTimedOut | Code::TimedOutQueue => {
                 // librdkafka retries after the responses that would name these causes, and reports only the timeout.
@@ -139,7 +145,17 @@ impl Producer {
     /// has a thread outside the runtime.
     pub(super) async fn metadata(&self, topic: Option<String>, limit: Duration) -> Result<Metadata, SendError> {
         let (producer, (respond, response)) = (self.client().clone(), oneshot::channel());
-        let ask = move || respond.send(producer.client().fetch_metadata(topic.as_deref(), limit)).is_ok();
+        let awaits_login = self.awaits_login.swap(false, Ordering::Relaxed);
+        let ask = move || {
+            let started = std::time::Instant::now();
+            if awaits_login {
+                wait_for_connection(&producer, || respond.is_closed() || started.elapsed() > limit / 2);
+            }
+            if !respond.is_closed() {
+                let left = limit.saturating_sub(started.elapsed());
+                respond.send(producer.client().fetch_metadata(topic.as_deref(), left)).ok();
+            }
+        };
         std::thread::Builder::new().spawn(ask).map_err(|error| SendError::Unavailable(error.to_string()))?;
         response.await.ok().and_then(Result::ok).ok_or_else(|| self.cause())
     }
@@ -158,6 +174,19 @@ impl Producer {
     /// The last error of a connection, which says more than the timeout that follows it.
     fn cause(&self) -> SendError {
         self.trouble.borrow().recent().unwrap_or_else(|| SendError::Unavailable(NO_RESPONSE.into()))
+    }
+}
+
+/// Blocks until a new client has connected. A request for metadata would wait too, but cannot be cancelled, and the
+/// client would repeat a rejected login until that request times out.
+fn wait_for_connection(producer: &FutureProducer<Listener>, is_over: impl Fn() -> bool) {
+    while !is_over() {
+        let started = std::time::Instant::now();
+        // This sends nothing. It returns early once the client has metadata, even if the cluster has no ID.
+        let id = producer.client().fetch_cluster_id(CONNECTION_POLL_INTERVAL);
+        if id.is_some() || started.elapsed() < CONNECTION_POLL_INTERVAL / 2 {
+            return;
+        }
     }
 }
 

@@ -19,6 +19,7 @@ use tokio::sync::broadcast::{self, error::RecvError};
 use crate::connection::Connection;
 use crate::message::{NATS_ID, Outgoing, SendError};
 use crate::options::{Login, Protocol, Server};
+use crate::rejections::LOGIN_REFUSED;
 use crate::route::Route;
 
 /// A send that falls further behind misses events, and ends by its timeout.
@@ -79,7 +80,7 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<Nats
     }
     let client = options.connect(format!("nats://{address}")).await.map_err(|error| match error.kind() {
         ConnectErrorKind::Authentication | ConnectErrorKind::AuthorizationViolation => {
-            SendError::Denied(format!("the login is refused: {}", error.kind()))
+            SendError::Denied(format!("{LOGIN_REFUSED}: {}", error.kind()))
         }
         _ => SendError::Unavailable(error.to_string()),
     })?;

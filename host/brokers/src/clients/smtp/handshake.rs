@@ -3,19 +3,45 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use secrecy::{ExposeSecret as _, SecretString};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
 use super::reply::{Reply, Step};
 use super::wire::{Wire, describe};
 use crate::message::SendError;
 use crate::options::Server;
+use crate::rejections::LOGIN_REFUSED;
 use crate::route::Route;
+
+/// Connections log in at the same time for this long after a successful login.
+const TRUSTED_FOR: Duration = Duration::from_secs(10);
+
+/// The time of a pool's last successful login, or its rejection. Without it, each connection would try a password that
+/// has been revoked.
+#[derive(Default)]
+pub(super) struct LastLogin(Mutex<Option<Result<Instant, SendError>>>);
+
+impl LastLogin {
+    async fn admit(&self, login: impl Future<Output = Result<(), SendError>>) -> Result<(), SendError> {
+        let mut last = self.0.lock().await;
+        if last.clone().transpose()?.is_some_and(|at| at.elapsed() < TRUSTED_FOR) {
+            drop(last);
+            return login.await;
+        }
+        let logged_in = login.await;
+        if logged_in.as_ref().err().is_none_or(SendError::is_rejected_login) {
+            *last = Some(logged_in.clone().map(|()| Instant::now()));
+        }
+        logged_in
+    }
+}
 
 /// A connection that is ready for an email.
 pub(super) struct Ready {
@@ -24,11 +50,11 @@ pub(super) struct Ready {
     pub(super) supports_pipelining: bool,
 }
 
-pub(super) async fn open(route: &Route) -> Result<Ready, SendError> {
+pub(super) async fn open(route: &Route, last_login: &LastLogin) -> Result<Ready, SendError> {
     let token = route.token().await?.map(|token| token.value);
     let (mut wire, extensions) = route.first(|server, address| greet(route, server, address)).await?;
     // Only one server gets the credentials, so a wrong password counts once toward a lockout.
-    let logged_in = route.limited(log_in(route, &mut wire, &extensions, token.as_ref())).await;
+    let logged_in = route.limited(last_login.admit(log_in(route, &mut wire, &extensions, token.as_ref()))).await;
     logged_in.inspect_err(|error| route.note_login_error(error, token.as_ref()))?;
     let supports = |keyword| extensions.extension(keyword).is_some();
     Ok(Ready { wire, supports_utf8: supports("SMTPUTF8"), supports_pipelining: supports("PIPELINING") })
@@ -103,7 +129,7 @@ async fn log_in(
             return accepted(Ok(reply), "the login").map(drop);
         }
     }
-    Err(SendError::Denied("the server did not finish the login; check its log".into()))
+    Err(SendError::Denied(format!("{LOGIN_REFUSED}: the server did not finish it; check the server's log")))
 }
 
 fn address_literal(ip: IpAddr) -> String {
@@ -121,4 +147,26 @@ fn accepted(reply: io::Result<Reply>, what: &str) -> Result<Reply, SendError> {
 /// A failure before any content was sent.
 pub(super) fn broken(error: io::Error) -> SendError {
     SendError::Unavailable(describe(&error))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn connections_that_open_together_try_a_rejected_password_once() {
+        let (last, logins) = (LastLogin::default(), AtomicU32::new(0));
+        let login = || async {
+            logins.fetch_add(1, Ordering::Relaxed);
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            accepted(Ok(Reply { code: 535, lines: vec![] }), "the login").map(drop)
+        };
+
+        let (first, second) = tokio::join!(last.admit(login()), last.admit(login()));
+
+        assert!(first.is_err() && second == first);
+        assert_eq!(logins.into_inner(), 1);
+    }
 }

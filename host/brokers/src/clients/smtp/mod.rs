@@ -13,7 +13,7 @@ use lettre::Address;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-use self::handshake::{Ready, broken, open};
+use self::handshake::{LastLogin, Ready, broken, open};
 use self::pool::{Pool, Taken, close};
 use self::reply::Step;
 use self::wire::describe;
@@ -28,7 +28,8 @@ pub(super) struct Smtp {
 }
 
 pub(super) async fn connect(route: &Route) -> Result<Smtp, SendError> {
-    Ok(Smtp { route: route.clone(), pool: Pool::new(open(route).await?, route.options.smtp.connections) })
+    let first = open(route, &LastLogin::default()).await?;
+    Ok(Smtp { route: route.clone(), pool: Pool::new(first, route.options.smtp.connections) })
 }
 
 impl Smtp {

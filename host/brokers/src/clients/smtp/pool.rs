@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::handshake::{Ready, open};
+use super::handshake::{LastLogin, Ready, open};
 use crate::message::SendError;
 use crate::route::Route;
 
@@ -25,6 +25,7 @@ pub(super) struct Pool {
     size_max: usize,
     /// No connection can be opened. The keeper then takes over, with its backoff.
     is_lost: AtomicBool,
+    last_login: LastLogin,
 }
 
 /// A connection in use.
@@ -42,6 +43,7 @@ impl Pool {
             size: size.into(),
             size_max: size,
             is_lost: false.into(),
+            last_login: LastLogin::default(),
         }
     }
 
@@ -69,7 +71,8 @@ impl Pool {
             }
             // Ends before the send's own limit, so that a silent server is noticed. The keeper allows it more time.
             let silent = |_| SendError::Unavailable("the server does not respond".into());
-            let error = match timeout(route.options.timeout / 3, open(route)).await.map_err(silent).flatten() {
+            let opened = open(route, &self.last_login);
+            let error = match timeout(route.options.timeout / 3, opened).await.map_err(silent).flatten() {
                 Ok(connection) => return Ok(Taken { connection, is_reused: false, slot }),
                 Err(error) => error,
             };

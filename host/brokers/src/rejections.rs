@@ -1,0 +1,60 @@
+//! Recognizes a rejected login, and decides when a broker gets the next one.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::login::Fingerprint;
+use super::login_backoff::{DELAY_MAX, LoginBackoff};
+use super::message::SendError;
+use super::route::Route;
+
+/// The released `SendError` cannot get a variant for logins, so the clients mark their errors with these words.
+pub(crate) const LOGIN_REFUSED: &str = "the login is refused";
+const SMTP_LOGIN_REJECTED: &str = "the server rejected the login";
+const SMTP_LOGIN_DEFERRED: &str = "the server deferred the login";
+
+/// A 4xx can mean too many logins, but also an outage of the server's user database.
+const DEFERRED_DELAY_MAX: Duration = Duration::from_secs(60);
+/// A credential has its own backoff for its token endpoint.
+const NO_TOKEN_DELAY_MAX: Duration = Duration::from_secs(1);
+
+impl SendError {
+    /// Whether an attempt to connect failed because the server rejected the credentials.
+    pub(crate) fn is_rejected_login(&self) -> bool {
+        matches!(self, SendError::Denied(why) if why.contains(LOGIN_REFUSED) || why.contains(SMTP_LOGIN_REJECTED))
+    }
+}
+
+/// Changes whenever a broker's secrets do, or those of its named credential.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Secrets(Fingerprint, Option<u64>);
+
+impl Secrets {
+    pub(crate) fn of(route: &Route) -> Secrets {
+        Secrets(route.options.fingerprint(), route.options.credential.as_ref().map(|source| source.revision()))
+    }
+}
+
+/// The logins that were rejected since the last connection was opened.
+#[derive(Default)]
+pub(crate) struct Rejections {
+    secrets: Option<Secrets>,
+    backoff: LoginBackoff,
+}
+
+impl Rejections {
+    /// Records a failed attempt to connect with `secrets`. If they were rejected, returns when they may be tried again.
+    pub(crate) fn note(&mut self, route: &Route, secrets: Secrets, error: &SendError) -> Option<Instant> {
+        let delay_max = match error {
+            _ if error.is_rejected_login() => DELAY_MAX,
+            SendError::Unavailable(why) if why.contains(SMTP_LOGIN_DEFERRED) => DEFERRED_DELAY_MAX,
+            _ if route.options.credential.as_ref().is_some_and(|source| source.is_rejected()) => NO_TOKEN_DELAY_MAX,
+            _ => return None,
+        };
+        if self.secrets.replace(secrets) != Some(secrets) {
+            self.backoff = LoginBackoff::default();
+        }
+        Some(self.backoff.note_up_to(delay_max, Instant::now()))
+    }
+}

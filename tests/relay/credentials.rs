@@ -149,6 +149,25 @@ fn a_target_that_rejects_every_token_uses_attempts_and_does_not_flood_the_endpoi
 }
 
 #[test]
+fn a_401_from_one_resource_leaves_the_token_to_the_others_while_it_has_no_successor() {
+    let ((endpoint, credential), target) = (token_endpoint(), Receiver::start());
+    endpoint.script([Answer::status(200).body(r#"{"access_token": "valid"}"#)]);
+    endpoint.answer(|_| Answer::status(429).header("retry-after", "3600"));
+    target.answer(|request| Answer::status(if request.path == "/reports" { 401 } else { 204 }));
+    let stage = stage(&credential);
+    for name in ["orders", "reports"] {
+        webhook(&stage, name, &format!("crm = [{:?}]", target.url("")), &target.url(&format!("/{name}")));
+    }
+    let (_relay, report) = (stage.relay(), stage.publish("reports", "{}"));
+    let error = || stage.show(&report)["last_error"].to_string();
+    assert!(wait_for(PATIENCE, || error().contains("responded 429")), "{}", error());
+
+    let order = stage.wait_until(&stage.publish("orders", "{}"), "delivered");
+
+    assert_eq!((&order["attempts"], endpoint.count()), (&json!(1), 2));
+}
+
+#[test]
 fn messages_wait_without_attempts_while_there_is_no_token() {
     let ((mut endpoint, credential), target) = (token_endpoint(), Receiver::start());
     endpoint.stop();
@@ -158,9 +177,8 @@ fn messages_wait_without_attempts_while_there_is_no_token() {
     let order = json!({ "do": "requests", "url": target.url("/"), "count": 1 }).to_string();
     let ids = stage.publish_lines("verbs", &vec![order; 20]);
     let relay = stage.relay();
-    relay.wait_for_log(
-        "cannot send; its topics are parked and use no attempts: credential \"crm\": cannot reach http://",
-    );
+    let error = || stage.show(&ids[0])["last_error"].to_string();
+    assert!(wait_for(PATIENCE, || error().contains("cannot reach http://")), "{}", error());
 
     endpoint.restart();
 

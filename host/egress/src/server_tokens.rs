@@ -1,6 +1,7 @@
 //! Named credentials for the relay's own connections: to brokers, SMTP servers and the database.
 
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use async_trait::async_trait;
@@ -22,14 +23,26 @@ pub struct BrokerCredential {
     failure: Mutex<Option<String>>,
     /// The AWS key that signed the last token.
     key_id: Mutex<Option<SecretString>>,
+    /// The broker rejected the last token, so the next login waits for its successor.
+    was_rejected: AtomicBool,
 }
 
 impl BrokerCredential {
     pub fn new(credentials: Credentials, name: String, region: Option<String>) -> BrokerCredential {
-        BrokerCredential { credentials, name, region, failure: Mutex::default(), key_id: Mutex::default() }
+        BrokerCredential {
+            credentials,
+            name,
+            region,
+            failure: Mutex::default(),
+            key_id: Mutex::default(),
+            was_rejected: AtomicBool::new(false),
+        }
     }
 
     async fn current(&self) -> Result<Token, String> {
+        if self.was_rejected.swap(false, Ordering::Relaxed) {
+            self.credentials.replace_rejected(&self.name).await;
+        }
         let Some(region) = &self.region else {
             let (value, valid_for) = self.credentials.token(&self.name).await?;
             return Ok(Token { value, valid_for });
@@ -67,10 +80,19 @@ impl TokenSource for BrokerCredential {
     fn reject(&self, token: &SecretString) {
         let key_id = self.key_id.lock().clone();
         self.credentials.reject(&self.name, key_id.as_ref().unwrap_or(token));
+        self.was_rejected.store(true, Ordering::Relaxed);
     }
 
     fn failure(&self) -> Option<String> {
         self.failure.lock().clone()
+    }
+
+    fn is_rejected(&self) -> bool {
+        self.failure.lock().is_some() && self.credentials.is_rejected(&self.name)
+    }
+
+    fn revision(&self) -> u64 {
+        self.credentials.revision(&self.name)
     }
 }
 

@@ -7,7 +7,7 @@ use http::{Method, Request};
 use outboxd_core::one_line;
 use serde_json::Value;
 
-use super::client::{TokenClient, explanation, xml_text};
+use super::client::{FetchError, TokenClient, explanation, xml_text};
 use super::options::{AwsRole, Endpoint};
 use super::token::Proof;
 
@@ -15,7 +15,7 @@ use super::token::Proof;
 /// returns such keys and AWS still accepts them.
 const LIFETIME_OVERDUE: Duration = Duration::from_secs(60);
 
-pub(super) async fn fetch(client: &TokenClient, role: &AwsRole) -> Result<(Proof, Duration), String> {
+pub(super) async fn fetch(client: &TokenClient, role: &AwsRole) -> Result<(Proof, Duration), FetchError> {
     match role {
         AwsRole::WebIdentity { endpoint, role_arn, session_name, token } => {
             let form = [
@@ -26,7 +26,7 @@ pub(super) async fn fetch(client: &TokenClient, role: &AwsRole) -> Result<(Proof
                 ("WebIdentityToken", token.expose().trim()),
             ];
             let body = client.post(endpoint, Request::builder(), &form).await?;
-            keys(endpoint, &body, SystemTime::now())
+            Ok(keys(endpoint, &body, SystemTime::now())?)
         }
         AwsRole::Container { endpoint, token } => {
             let mut request = Request::builder();
@@ -34,25 +34,25 @@ pub(super) async fn fetch(client: &TokenClient, role: &AwsRole) -> Result<(Proof
                 request = request.header(AUTHORIZATION, token.expose().trim());
             }
             let body = client.send(endpoint, request, String::new()).await?;
-            keys(endpoint, &body, SystemTime::now())
+            Ok(keys(endpoint, &body, SystemTime::now())?)
         }
         AwsRole::Instance(service) => of_instance(client, service).await,
     }
 }
 
 /// Uses version 2 of the metadata service, which begins with a session.
-async fn of_instance(client: &TokenClient, service: &Endpoint) -> Result<(Proof, Duration), String> {
+async fn of_instance(client: &TokenClient, service: &Endpoint) -> Result<(Proof, Duration), FetchError> {
     let request = Request::builder().method(Method::PUT).header("x-aws-ec2-metadata-token-ttl-seconds", "60");
     let session = client.send(&service.join("/latest/api/token")?, request, String::new()).await?;
     client.conceal(&session);
     let request = || Request::builder().header("x-aws-ec2-metadata-token", session.trim());
     let roles = service.join("/latest/meta-data/iam/security-credentials/")?;
     let names = client.send(&roles, request(), String::new()).await;
-    let names = names.map_err(|error| format!("cannot find the instance's role: {error}"))?;
+    let names = names.map_err(|error| format!("cannot find the instance's role: {}", error.why))?;
     let name = names.split_whitespace().next().ok_or("the instance has no role; attach an instance profile")?;
     let endpoint = roles.join(&format!("/{name}"))?;
     let body = client.send(&endpoint, request(), String::new()).await?;
-    keys(&endpoint, &body, SystemTime::now())
+    Ok(keys(&endpoint, &body, SystemTime::now())?)
 }
 
 /// Reads keys from the XML of STS, or from the JSON of the other sources.

@@ -3,16 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use outboxd_brokers::login_backoff::LoginBackoff;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::client::FetchError;
+use super::replacements::{self, Replacements, Resource};
 use super::token::{Freshness, Token};
 
 /// The backoff delay after a failed fetch doubles between these bounds.
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
-/// A target that responds 401 to everything causes at most one fetch in this time.
-const REJECTION_INTERVAL_MIN: Duration = Duration::from_secs(5);
+/// The longest `Retry-After` of a token endpoint that is followed.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
 pub(super) type Fetched = Result<Arc<Token>, String>;
 
@@ -22,10 +25,12 @@ pub(super) struct Cache {
     /// Receives the result of the fetch in flight. It is closed if that fetch's runtime has ended.
     fetch: Option<watch::Receiver<Option<Fetched>>>,
     /// The last error, and the earliest time for another fetch.
-    failure: Option<(String, Instant)>,
+    failure: Option<(FetchError, Instant)>,
     failures: u32,
-    rejected_at: Option<Instant>,
-    /// The token is refreshed early. See [`Cache::doubt`].
+    logins: LoginBackoff,
+    pub(super) replacements: Replacements,
+    doubted_at: Option<Instant>,
+    /// The token may have been revoked, and is refreshed early. It stays in use until its successor arrives.
     is_doubted: bool,
 }
 
@@ -36,15 +41,20 @@ pub(super) enum Lookup {
 }
 
 impl Cache {
-    /// If this also returns a sender, the caller must start a fetch and send its result.
-    pub(super) fn look_up(&mut self, now: Instant) -> (Lookup, Option<watch::Sender<Option<Fetched>>>) {
+    /// Never returns `except`. If this also returns a sender, the caller must start a fetch and send its result.
+    pub(super) fn look_up(
+        &mut self,
+        except: Option<&Arc<Token>>,
+        now: Instant,
+    ) -> (Lookup, Option<watch::Sender<Option<Fetched>>>) {
         let freshness = self.token.as_ref().map_or(Freshness::Expired, |token| token.freshness());
-        let usable = self.token.clone().filter(|_| freshness != Freshness::Expired);
+        let is_excepted = except.is_some_and(|token| self.is_current(token));
+        let usable = self.token.clone().filter(|_| freshness != Freshness::Expired && !is_excepted);
         let backoff = self.failure.as_ref().filter(|(_, until)| now < *until);
         match (usable, backoff) {
             (Some(token), _) if freshness == Freshness::Fresh && !self.is_doubted => (Lookup::Ready(Ok(token)), None),
             (Some(token), Some(_)) => (Lookup::Ready(Ok(token)), None),
-            (None, Some((error, _))) => (Lookup::Ready(Err(error.clone())), None),
+            (None, Some((error, _))) => (Lookup::Ready(Err(error.why.clone())), None),
             (usable, None) => {
                 let (receiver, sender) = match self.fetch.clone().filter(|fetch| fetch.has_changed().is_ok()) {
                     Some(receiver) => (receiver, None),
@@ -59,45 +69,66 @@ impl Cache {
     }
 
     /// Records the result of a fetch. After a failure, the current token stays in use until it expires.
-    pub(super) fn record(&mut self, fetched: &Fetched, now: Instant) {
+    pub(super) fn record(&mut self, fetched: &Result<Arc<Token>, FetchError>, now: Instant) {
         self.fetch = None;
         self.is_doubted &= fetched.is_err();
         match fetched {
-            Ok(token) => (self.token, self.failure, self.failures) = (Some(token.clone()), None, 0),
+            Ok(token) => {
+                self.token = Some(token.clone());
+                self.end_backoff();
+            }
             Err(error) => {
                 let delay = BACKOFF_MIN.saturating_mul(1 << self.failures.min(16)).min(BACKOFF_MAX);
-                (self.failure, self.failures) = (Some((error.clone(), now + delay)), self.failures.saturating_add(1));
+                let until = if error.is_rejection { self.logins.note(now) } else { now + delay };
+                let requested = now + error.retry_after.min(RETRY_AFTER_MAX);
+                self.failure = Some((error.clone(), until.max(requested)));
+                self.failures = self.failures.saturating_add(1);
             }
         }
     }
 
-    /// Records that a target rejected `token`. Returns whether the next lookup leads to another one.
-    pub(super) fn reject(&mut self, token: &Arc<Token>, now: Instant) -> bool {
-        if !self.token.as_ref().is_some_and(|current| Arc::ptr_eq(current, token)) {
+    /// Records that `resource` responded 401 to `token`. Returns whether the request should wait for another token.
+    pub(super) fn reject(&mut self, token: &Arc<Token>, resource: Resource, now: Instant) -> bool {
+        if !self.is_current(token) {
             return true;
         }
-        if self.rejected_at.is_some_and(|last| now < last + REJECTION_INTERVAL_MIN) {
-            return false;
-        }
-        (self.token, self.rejected_at) = (None, Some(now));
-        true
+        self.is_doubted = self.is_doubted || self.replacements.admit(resource, now);
+        self.is_doubted
     }
 
-    /// Records a failure that `token` may or may not have caused. It stays in use until its successor arrives.
+    /// Records a failure that `token` may or may not have caused.
     pub(super) fn doubt(&mut self, token: &Arc<Token>, now: Instant) {
-        let is_current = self.token.as_ref().is_some_and(|current| Arc::ptr_eq(current, token));
-        if is_current && self.rejected_at.is_none_or(|last| now >= last + REJECTION_INTERVAL_MIN) {
-            (self.is_doubted, self.rejected_at) = (true, Some(now));
+        if self.is_current(token) && self.doubted_at.is_none_or(|last| now >= last + replacements::INTERVAL_MIN) {
+            (self.is_doubted, self.doubted_at) = (true, Some(now));
         }
+    }
+
+    /// Records that a server rejected a login with `token`. The logins' own backoff limits the fetches.
+    pub(super) fn reject_login(&mut self, token: &Arc<Token>) {
+        self.is_doubted |= self.is_current(token);
+    }
+
+    fn is_current(&self, token: &Arc<Token>) -> bool {
+        self.token.as_ref().is_some_and(|current| Arc::ptr_eq(current, token))
     }
 
     pub(super) fn current(&self) -> Option<Arc<Token>> {
         self.token.clone()
     }
 
-    /// Allows a fetch immediately, because a secret has changed.
+    /// The current token, if it is about to be replaced because it may have been revoked.
+    pub(super) fn doubted(&self) -> Option<Arc<Token>> {
+        self.token.clone().filter(|_| self.is_doubted)
+    }
+
+    /// Whether the endpoint rejected the credential's secret in the last fetch.
+    pub(super) fn is_rejected(&self) -> bool {
+        self.failure.as_ref().is_some_and(|(error, _)| error.is_rejection)
+    }
+
+    /// Allows a fetch immediately.
     pub(super) fn end_backoff(&mut self) {
-        (self.failure, self.failures) = (None, 0);
+        (self.failure, self.failures, self.logins) = (None, 0, LoginBackoff::default());
     }
 }
 
@@ -116,7 +147,11 @@ mod tests {
 
     /// Returns what a request gets, and whether it starts a fetch. That fetch is abandoned.
     fn look_up(cache: &mut Cache, now: Instant) -> (&'static str, bool) {
-        let (lookup, sender) = cache.look_up(now);
+        look_up_except(cache, None, now)
+    }
+
+    fn look_up_except(cache: &mut Cache, except: Option<&Arc<Token>>, now: Instant) -> (&'static str, bool) {
+        let (lookup, sender) = cache.look_up(except, now);
         let got = match lookup {
             Lookup::Ready(Ok(_)) => "token",
             Lookup::Ready(Err(_)) => "error",
@@ -128,7 +163,7 @@ mod tests {
     #[test]
     fn requests_share_a_fetch_until_it_is_abandoned() {
         let (mut cache, now) = (Cache::default(), Instant::now());
-        let (_, fetch) = cache.look_up(now);
+        let (_, fetch) = cache.look_up(None, now);
 
         assert_eq!(look_up(&mut cache, now), ("wait", false));
         drop(fetch);
@@ -171,16 +206,56 @@ mod tests {
     }
 
     #[test]
-    fn rejections_discard_one_token_per_interval() {
+    fn rejections_replace_one_token_per_interval() {
         let (mut cache, now, first, second) = (Cache::default(), Instant::now(), token(0), token(0));
+        let resource = Resource::of(&"api", "/");
         cache.record(&Ok(first.clone()), now);
-        assert!(cache.reject(&first, now));
+        assert!(cache.reject(&first, resource, now));
         cache.record(&Ok(second.clone()), now);
 
-        assert!(cache.reject(&first, now), "a late response to the first token is sent again with the second");
-        assert!(!cache.reject(&second, now));
+        assert!(cache.reject(&first, resource, now), "a late response to the first token is resent with the second");
+        assert!(!cache.reject(&second, resource, now));
         assert_eq!(look_up(&mut cache, now), ("token", false));
-        assert!(cache.reject(&second, now + REJECTION_INTERVAL_MIN));
-        assert_eq!(look_up(&mut cache, now), ("wait", true));
+        assert!(cache.reject(&second, resource, now + replacements::INTERVAL_MIN));
+        assert_eq!(look_up_except(&mut cache, Some(&second), now), ("wait", true));
+    }
+
+    #[test]
+    fn a_rejected_token_stays_in_use_for_others_until_it_has_a_successor() {
+        let (now, first) = (Instant::now(), token(0));
+        for is_login in [false, true] {
+            let mut cache = Cache::default();
+            cache.record(&Ok(first.clone()), now);
+
+            match is_login {
+                true => cache.reject_login(&first),
+                false => assert!(cache.reject(&first, Resource::of(&"api", "/"), now)),
+            }
+            assert_eq!(look_up(&mut cache, now), ("token", true));
+            cache.record(&Err("down".into()), now);
+
+            assert_eq!(look_up(&mut cache, now), ("token", false));
+            assert_eq!(look_up_except(&mut cache, Some(&first), now), ("error", false));
+        }
+    }
+
+    #[test]
+    fn a_rejected_secret_is_tried_five_times_in_ten_minutes_and_retry_after_is_followed() {
+        let fetches = |error: FetchError| {
+            let (mut cache, start, mut fetches) = (Cache::default(), Instant::now(), 0);
+            for now in (0..600).map(|second| start + Duration::from_secs(second)) {
+                if look_up(&mut cache, now).1 {
+                    cache.record(&Err(error.clone()), now);
+                    fetches += 1;
+                }
+            }
+            cache.end_backoff();
+            assert_eq!(look_up(&mut cache, start), ("wait", true));
+            fetches
+        };
+
+        assert_eq!(fetches(FetchError { is_rejection: true, .."401".into() }), 5);
+        assert_eq!(fetches(FetchError { retry_after: Duration::from_secs(400), .."429".into() }), 2);
+        assert_eq!(fetches(FetchError { retry_after: Duration::MAX, .."429".into() }), 1);
     }
 }

@@ -6,12 +6,13 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, USER_AGENT};
+use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, RETRY_AFTER, USER_AGENT};
 use http::request::Builder;
+use http::response::Parts;
 use http::{Method, Request, StatusCode};
 use http_body::Body as _;
 use outboxd_base::redact::Redactor;
@@ -38,6 +39,28 @@ const EXPLANATION_CHARS_MAX: usize = 300;
 
 /// A token request is never resent, but [`Connection::send`] needs the type.
 type Reconnect = fn() -> BoxFuture<'static, Result<Carrier, EgressError>>;
+
+/// The reason why a fetch got no token.
+#[derive(Clone, Debug, Default)]
+pub(super) struct FetchError {
+    pub(super) why: String,
+    /// The endpoint rejected the credential's secret or settings, and may lock the client if that is repeated.
+    pub(super) is_rejection: bool,
+    /// The endpoint's `Retry-After`, or zero.
+    pub(super) retry_after: Duration,
+}
+
+impl From<String> for FetchError {
+    fn from(why: String) -> FetchError {
+        FetchError { why, ..FetchError::default() }
+    }
+}
+
+impl From<&str> for FetchError {
+    fn from(why: &str) -> FetchError {
+        why.to_owned().into()
+    }
+}
 
 /// Builds the connector at the first fetch, since most commands make none.
 #[derive(Default)]
@@ -81,28 +104,28 @@ impl TokenClient {
         endpoint: &Endpoint,
         request: Builder,
         form: &[(&str, &str)],
-    ) -> Result<String, String> {
+    ) -> Result<String, FetchError> {
         let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
         let request = request.method(Method::POST).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         self.send(endpoint, request, body).await
     }
 
     /// Returns the body of a successful response.
-    pub(super) async fn send(&self, endpoint: &Endpoint, request: Builder, body: String) -> Result<String, String> {
+    pub(super) async fn send(&self, endpoint: &Endpoint, request: Builder, body: String) -> Result<String, FetchError> {
         let request = request.uri(endpoint.uri.clone()).body(Bytes::from(body));
         let request = request.map_err(|_| format!("a header for {endpoint} contains a control character"))?;
         match self.exchange(endpoint, request).await {
-            Ok((status, body)) if status.is_success() => Ok(body),
-            Ok((status, body)) => Err(refusal(endpoint, status, &self.redactor.redact(&explanation(&body)))),
-            Err(error) => Err(format!("cannot reach {endpoint}: {error}")),
+            Ok((head, body)) if head.status.is_success() => Ok(body),
+            Ok((head, body)) => Err(FetchError {
+                why: refusal(endpoint, head.status, &self.redactor.redact(&explanation(&body))),
+                is_rejection: matches!(head.status.as_u16(), 400 | 401 | 403),
+                retry_after: head.headers.get(RETRY_AFTER).and_then(delay).unwrap_or_default(),
+            }),
+            Err(error) => Err(format!("cannot reach {endpoint}: {error}").into()),
         }
     }
 
-    async fn exchange(
-        &self,
-        endpoint: &Endpoint,
-        mut request: Request<Bytes>,
-    ) -> Result<(StatusCode, String), EgressError> {
+    async fn exchange(&self, endpoint: &Endpoint, mut request: Request<Bytes>) -> Result<(Parts, String), EgressError> {
         to_origin_form(&mut request, &endpoint.destination);
         if request.method() != Method::GET {
             let length = request.body().len();
@@ -125,7 +148,7 @@ impl TokenClient {
                 connection.drive(cx);
                 Pin::new(&mut body).poll_frame(cx)
             });
-            let Some(frame) = frame.await else { return Ok((head.status, String::from_utf8_lossy(&bytes).into())) };
+            let Some(frame) = frame.await else { return Ok((head, String::from_utf8_lossy(&bytes).into())) };
             let frame = frame.map_err(|error| failure::of_exchange(&error, "in the middle of its response"))?;
             bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
             if bytes.len() > RESPONSE_BYTES_MAX {
@@ -133,6 +156,13 @@ impl TokenClient {
             }
         }
     }
+}
+
+/// Reads `Retry-After`, which is a number of seconds or a date.
+fn delay(value: &HeaderValue) -> Option<Duration> {
+    let text = value.to_str().ok()?.trim();
+    let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).ok();
+    text.parse().ok().map(Duration::from_secs).or_else(until_date)
 }
 
 fn refusal(endpoint: &Endpoint, status: StatusCode, explanation: &str) -> String {

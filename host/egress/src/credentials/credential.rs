@@ -1,6 +1,7 @@
 //! One named credential: its current secrets, its certificate, and the token that all calls share.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
@@ -15,10 +16,11 @@ use tracing::{debug, info, warn};
 
 use super::cache::{Cache, Fetched, Lookup};
 use super::certificate::ClientCertificate;
-use super::client::{Network, TokenClient};
+use super::client::{FetchError, Network, TokenClient};
 use super::google::AccountKey;
 use super::options::{AwsRole, ClientAuth, CredentialOptions, Endpoint, GoogleAccount, Method};
-use super::token::{Proof, Token};
+use super::replacements::{Replacements, Resource};
+use super::token::{LIFETIME_MIN, Proof, Token};
 use super::{aws_roles, google, oauth2};
 use crate::guard::credentials::{CredentialGrant, is_same_resource};
 use crate::guard::destination::Destination;
@@ -35,11 +37,15 @@ pub(crate) struct Credential {
     read: Mutex<CredentialOptions>,
     cache: Mutex<Cache>,
     outage: Mutex<Outage>,
+    /// The number of tokens in a row that arrived with no time left.
+    spent_tokens: AtomicU32,
 }
 
 /// A credential's options, with everything that can be derived from them without the network.
 pub(super) struct Loaded {
     pub(super) options: CredentialOptions,
+    /// Differs for each load.
+    pub(super) revision: u64,
     /// Set for the methods that fetch nothing.
     fixed: Option<Arc<Token>>,
     /// Set for the others.
@@ -56,6 +62,7 @@ impl CredentialOptions {
 
 impl Loaded {
     fn of(options: CredentialOptions) -> Result<Loaded, String> {
+        static LOADS: AtomicU64 = AtomicU64::new(1);
         let (proof, endpoint) = match &options.method {
             None => (None, None),
             Some(Method::Bearer(token)) => (Some(Proof::header("Bearer", token.expose())?), None),
@@ -87,7 +94,7 @@ impl Loaded {
         };
         let fixed = proof.map(|proof| Arc::new(Token::new(proof, Duration::MAX, (Instant::now(), SystemTime::now()))));
         let certificate = options.identity.as_ref().map(ClientCertificate::parse).transpose()?.map(Arc::new);
-        Ok(Loaded { options, fixed, endpoint, certificate })
+        Ok(Loaded { options, revision: LOADS.fetch_add(1, Ordering::Relaxed), fixed, endpoint, certificate })
     }
 }
 
@@ -100,6 +107,7 @@ impl Credential {
             read: Mutex::new(options),
             cache: Mutex::default(),
             outage: Mutex::new(Outage::new(format!("fetching a token for credential {name:?}"))),
+            spent_tokens: AtomicU32::new(0),
         })
     }
 
@@ -150,7 +158,16 @@ impl Credential {
         if !self.is_fetched() {
             return Ok(self.loaded.load().fixed.clone());
         }
-        let (lookup, sender) = self.cache.lock().look_up(Instant::now());
+        self.fetched(None).await.map(Some)
+    }
+
+    /// Waits for the token that replaces `rejected`. Other callers keep using that one meanwhile.
+    pub(crate) async fn successor(self: &Arc<Self>, rejected: &Arc<Token>) -> Fetched {
+        self.fetched(Some(rejected)).await
+    }
+
+    async fn fetched(self: &Arc<Self>, except: Option<&Arc<Token>>) -> Fetched {
+        let (lookup, sender) = self.cache.lock().look_up(except, Instant::now());
         if let Some(sender) = sender {
             tokio::spawn(self.clone().refresh(sender));
         }
@@ -158,12 +175,40 @@ impl Credential {
             Lookup::Ready(fetched) => Some(fetched),
             Lookup::Pending(mut fetch) => fetch.wait_for(Option::is_some).await.ok().and_then(|result| result.clone()),
         };
-        fetched.ok_or("the token request was interrupted")?.map(Some)
+        fetched.ok_or("the token request was interrupted")?
     }
 
-    /// Records that a target rejected `token`. Returns whether it is worth asking for another.
-    pub(crate) fn reject(&self, token: &Arc<Token>) -> bool {
-        self.is_fetched() && self.cache.lock().reject(token, Instant::now())
+    /// Records that `resource` responded 401 to `token`. Returns whether it is worth asking for its successor.
+    pub(crate) fn reject(&self, token: &Arc<Token>, resource: Resource) -> bool {
+        self.is_fetched() && self.cache.lock().reject(token, resource, Instant::now())
+    }
+
+    /// Records that `resource` accepted a request.
+    pub(crate) fn note_success(&self, resource: Resource) {
+        self.cache.lock().replacements.note_success(resource);
+    }
+
+    /// Records that `resource` accepted a request with the successor of a token that it had rejected.
+    pub(crate) fn note_help(&self, resource: Resource) {
+        self.cache.lock().replacements.note_help(resource);
+    }
+
+    /// Has the next request start a refresh, because a server rejected a login with `token`.
+    pub(super) fn reject_login(&self, token: &Arc<Token>) {
+        self.cache.lock().reject_login(token);
+    }
+
+    /// Waits for the refresh of a token that may have been revoked. If that fails, the token stays in use.
+    pub(super) async fn replace_doubted(self: &Arc<Self>) {
+        let doubted = self.cache.lock().doubted();
+        if let Some(token) = doubted {
+            self.successor(&token).await.ok();
+        }
+    }
+
+    /// Whether the endpoint rejected the credential's secret in the last fetch.
+    pub(super) fn is_rejected(&self) -> bool {
+        self.cache.lock().is_rejected()
     }
 
     /// Has the next request start a refresh, because `token` may have been revoked.
@@ -187,15 +232,15 @@ impl Credential {
                 self.outage.lock().over();
             }
             Err(error) => {
-                self.outage.lock().note(error);
+                self.outage.lock().note(&error.why);
             }
         }
         self.cache.lock().record(&fetched, Instant::now());
-        waiting.send_replace(Some(fetched));
+        waiting.send_replace(Some(fetched.map_err(|error| error.why)));
     }
 
     /// Requests a token, bypassing the cache.
-    pub(super) async fn fetch(&self) -> Fetched {
+    pub(super) async fn fetch(&self) -> Result<Arc<Token>, FetchError> {
         let (loaded, requested) = (self.loaded(), (Instant::now(), SystemTime::now()));
         let mut connector = self.network.connector()?;
         if let Some(certificate) = self.certificate()? {
@@ -216,10 +261,27 @@ impl Credential {
         };
         let fetched = timeout(FETCH_WITHIN, fetch).await.unwrap_or_else(|_| {
             let endpoint = loaded.endpoint.as_ref().map(Endpoint::to_string).unwrap_or_default();
-            Err(format!("{endpoint} did not respond within {} s", FETCH_WITHIN.as_secs()))
+            Err(format!("{endpoint} did not respond within {} s", FETCH_WITHIN.as_secs()).into())
         });
-        let (proof, lifetime) = fetched.map_err(|error| client.redactor.redact(&error))?;
-        Ok(Arc::new(Token::new(proof, lifetime, requested)))
+        // The platforms' own services lock nobody out, and STS also responds 400 when it throttles.
+        let may_lock = !loaded.options.is_aws() && !loaded.options.is_from_metadata();
+        let (proof, lifetime) = fetched.map_err(|error| FetchError {
+            why: client.redactor.redact(&error.why),
+            is_rejection: error.is_rejection && may_lock,
+            ..error
+        })?;
+        Ok(Arc::new(Token::new(proof, self.assumed_lifetime(lifetime), requested)))
+    }
+
+    /// A lifetime of zero means the token's last second on some servers, and no expiry on others. Only those keep
+    /// sending it, so it counts for longer each time.
+    fn assumed_lifetime(&self, stated: Duration) -> Duration {
+        if !stated.is_zero() {
+            self.spent_tokens.store(0, Ordering::Relaxed);
+            return stated;
+        }
+        let doublings = self.spent_tokens.fetch_add(1, Ordering::Relaxed).min(16);
+        (LIFETIME_MIN * (1 << doublings)).min(oauth2::LIFETIME_DEFAULT)
     }
 
     /// Reads the credential's files again. Invalid contents change nothing, because a certificate and its key are
@@ -238,10 +300,27 @@ impl Credential {
         match Loaded::of(read.clone()) {
             Ok(loaded) => {
                 self.loaded.store(Arc::new(loaded));
-                self.cache.lock().end_backoff();
+                let mut cache = self.cache.lock();
+                cache.end_backoff();
+                cache.replacements = Replacements::default();
                 info!("credential {:?} was reloaded from its files", self.name);
             }
             Err(why) => warn!("credential {:?} has changed, but its old files stay in use: {why}", self.name),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_with_no_time_left_is_replaced_at_once_unless_the_server_always_says_so() {
+        let credential =
+            Credential::new("a", CredentialOptions { method: None, identity: None }, Arc::default()).unwrap();
+        let assumed = |stated| credential.assumed_lifetime(Duration::from_secs(stated)).as_secs();
+
+        assert_eq!([3, 0, 3600, 0].map(assumed), [3, 2, 3600, 2]);
+        assert_eq!([0; 10].map(assumed), [4, 8, 16, 32, 64, 128, 256, 512, 600, 600]);
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use http::Request;
 use serde_json::{Value, json};
 
-use super::client::TokenClient;
+use super::client::{FetchError, TokenClient};
 use super::jwt::JwtKey;
 use super::oauth2::{LIFETIME_DEFAULT, bearer};
 use super::options::{Endpoint, Google, GoogleAccount};
@@ -37,7 +37,7 @@ impl AccountKey {
     }
 }
 
-pub(super) async fn fetch(client: &TokenClient, google: &Google) -> Result<(Proof, Duration), String> {
+pub(super) async fn fetch(client: &TokenClient, google: &Google) -> Result<(Proof, Duration), FetchError> {
     let (key, subject) = match &google.account {
         GoogleAccount::Instance(server) => return from_metadata(client, server, google).await,
         GoogleAccount::Key { file, endpoint, subject } => {
@@ -55,10 +55,14 @@ pub(super) async fn fetch(client: &TokenClient, google: &Google) -> Result<(Proo
     client.conceal(&assertion);
     let form = [("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"), ("assertion", assertion.as_str())];
     let body = client.post(&key.endpoint, Request::builder(), &form).await?;
-    bearer(&key.endpoint, &body, if google.audience.is_some() { "id_token" } else { "access_token" })
+    Ok(bearer(&key.endpoint, &body, if google.audience.is_some() { "id_token" } else { "access_token" })?)
 }
 
-async fn from_metadata(client: &TokenClient, server: &Endpoint, google: &Google) -> Result<(Proof, Duration), String> {
+async fn from_metadata(
+    client: &TokenClient,
+    server: &Endpoint,
+    google: &Google,
+) -> Result<(Proof, Duration), FetchError> {
     let encoded = |text: &str| percent::encoded(text.as_bytes(), b"-._~");
     let resource = match (&google.audience, &google.scope) {
         (Some(audience), _) => format!("identity?format=full&audience={}", encoded(audience)),
@@ -68,8 +72,8 @@ async fn from_metadata(client: &TokenClient, server: &Endpoint, google: &Google)
     let endpoint = server.join(&format!("/computeMetadata/v1/instance/service-accounts/default/{resource}"))?;
     let body = client.send(&endpoint, Request::builder().header("metadata-flavor", "Google"), String::new()).await?;
     match google.audience {
-        Some(_) if body.trim().is_empty() => Err(format!("the response of {endpoint} is empty")),
+        Some(_) if body.trim().is_empty() => Err(format!("the response of {endpoint} is empty").into()),
         Some(_) => Ok((Proof::header("Bearer", &body)?, LIFETIME_DEFAULT)),
-        None => bearer(&endpoint, &body, "access_token"),
+        None => Ok(bearer(&endpoint, &body, "access_token")?),
     }
 }

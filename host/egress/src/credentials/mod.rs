@@ -6,6 +6,7 @@
 //! credential.rs   one credential: its current files, and its single fetch in flight
 //! token.rs        what a request carries, and when it is due for a refresh
 //! cache.rs        decides between using, refreshing and waiting
+//! replacements.rs limits the fetches that 401s cause
 //! client.rs       the HTTP client for token endpoints
 //! oauth2.rs, google.rs, aws_roles.rs    the protocols that issue tokens
 //! jwt.rs, certificate.rs, pem.rs        signed assertions, client certificates and their keys
@@ -25,6 +26,7 @@ mod oauth2;
 mod options;
 mod pem;
 mod registry;
+pub(crate) mod replacements;
 pub(crate) mod token;
 
 pub use self::jwt::ALGORITHMS;

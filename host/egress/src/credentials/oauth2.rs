@@ -10,7 +10,7 @@ use outboxd_core::one_line;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::client::{TokenClient, explanation};
+use super::client::{FetchError, TokenClient, explanation};
 use super::jwt::JwtKey;
 use super::options::{Assertion, ClientAuth, Endpoint, OAuth2};
 use super::token::Proof;
@@ -21,7 +21,7 @@ pub(super) const LIFETIME_DEFAULT: Duration = Duration::from_secs(600);
 const ASSERTION_TYPE: (&str, &str) =
     ("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer");
 
-pub(super) async fn fetch(client: &TokenClient, options: &OAuth2) -> Result<(Proof, Duration), String> {
+pub(super) async fn fetch(client: &TokenClient, options: &OAuth2) -> Result<(Proof, Duration), FetchError> {
     let OAuth2 { endpoint, client_id, client_auth, params } = options;
     let mut request = Request::builder().header(ACCEPT, "application/json");
     let signed;
@@ -57,7 +57,7 @@ pub(super) async fn fetch(client: &TokenClient, options: &OAuth2) -> Result<(Pro
         form.push((name.as_str(), value.as_str()));
     }
     let body = client.post(endpoint, request, &form).await?;
-    bearer(endpoint, &body, "access_token")
+    Ok(bearer(endpoint, &body, "access_token")?)
 }
 
 pub(super) fn key(assertion: &Assertion) -> Result<JwtKey, String> {
@@ -76,10 +76,11 @@ pub(super) fn bearer(endpoint: &Endpoint, body: &str, field: &str) -> Result<(Pr
             advice.as_deref().unwrap_or("check the URL")
         ));
     };
-    // Some servers send the number as a string, and some send 0 or -1 for a token that does not expire.
+    // Some servers send the number as a string, and some send -1 for a token that does not expire.
     let seconds = json["expires_in"].as_f64().or_else(|| json["expires_in"].as_str()?.trim().parse().ok());
-    let lifetime =
-        seconds.filter(|seconds| *seconds > 0.0).and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    let lifetime = seconds
+        .filter(|seconds| *seconds != -1.0)
+        .and_then(|seconds| Duration::try_from_secs_f64(seconds.max(0.0)).ok());
     Ok((Proof::header("Bearer", token)?, lifetime.unwrap_or(LIFETIME_DEFAULT)))
 }
 
@@ -94,9 +95,16 @@ mod tests {
 
     #[test]
     fn a_lifetime_may_be_a_string_or_missing() {
-        for (expires_in, seconds) in
-            [("60", 60), ("\"3599\"", 3599), ("59.5", 59), ("null", 600), ("-1", 600), ("1e99", 600)]
-        {
+        for (expires_in, seconds) in [
+            ("60", 60),
+            ("\"3599\"", 3599),
+            ("59.5", 59),
+            ("null", 600),
+            ("0", 0),
+            ("-7", 0),
+            ("-1", 600),
+            ("1e99", 600),
+        ] {
             assert_eq!(read(&format!(r#"{{"access_token": "t", "expires_in": {expires_in}}}"#)), Ok(seconds));
         }
     }

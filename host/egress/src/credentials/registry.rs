@@ -113,14 +113,32 @@ impl Credentials {
         }
     }
 
-    /// Records that a server rejected this bearer token or AWS key ID, so that the next caller gets a new one.
+    /// Records that a server rejected this bearer token or AWS key ID. It stays in use until the next caller has
+    /// fetched a new one.
     pub fn reject(&self, name: &str, rejected: &SecretString) {
         let is_it = |sent: &SecretString| sent.expose_secret() == rejected.expose_secret();
         if let Ok(credential) = self.get(name)
             && let Some(token) = credential.current().filter(|token| token.proof.sent().any(is_it))
         {
-            credential.reject(&token);
+            credential.reject_login(&token);
         }
+    }
+
+    /// Waits until a rejected token has been replaced, or its refresh has failed.
+    pub(crate) async fn replace_rejected(&self, name: &str) {
+        if let Ok(credential) = self.get(name) {
+            credential.replace_doubted().await;
+        }
+    }
+
+    /// Whether the token endpoint rejected the credential's secret in the last fetch.
+    pub(crate) fn is_rejected(&self, name: &str) -> bool {
+        self.get(name).is_ok_and(|credential| credential.is_rejected())
+    }
+
+    /// A number that changes whenever the credential's settings or secrets do.
+    pub(crate) fn revision(&self, name: &str) -> u64 {
+        self.get(name).map_or(0, |credential| credential.loaded().revision)
     }
 
     async fn current(&self, name: &str) -> Result<(Arc<Token>, Duration), String> {
@@ -135,7 +153,10 @@ impl Credentials {
     pub async fn examine(&self, name: &str) -> Result<Examined, String> {
         let credential = self.get(name)?;
         let certificate_expires = credential.certificate()?.map(|certificate| certificate.not_after);
-        let token_valid_for = if credential.is_fetched() { Some(credential.fetch().await?.valid_for()) } else { None };
+        let token_valid_for = match credential.is_fetched() {
+            true => Some(credential.fetch().await.map_err(|error| error.why)?.valid_for()),
+            false => None,
+        };
         Ok(Examined { token_valid_for, certificate_expires })
     }
 }

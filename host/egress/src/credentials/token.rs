@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 /// Some servers return the same token until it expires, with less time left at each request. A shorter lifetime would
 /// cause a fetch for every message.
-const LIFETIME_MIN: Duration = Duration::from_secs(2);
+pub(super) const LIFETIME_MIN: Duration = Duration::from_secs(2);
 /// Longer lifetimes are shortened to this, which also keeps the arithmetic from overflowing.
 const LIFETIME_MAX: Duration = Duration::from_secs(24 * 3600);
 /// AWS publishes a role's next keys five minutes before the current ones expire.

@@ -18,7 +18,7 @@ use super::pool::Pool;
 use super::timeouts::Waits;
 use crate::call::budget::CallEgress;
 use crate::call::error::EgressError;
-use crate::credentials::credential::Credential;
+use crate::credentials::replacements::Resource;
 use crate::credentials::token::{Proof, Token};
 use crate::guard::credentials::{self, CredentialGrant};
 use crate::guard::destination::Destination;
@@ -75,7 +75,7 @@ impl CallEgress {
             error => error,
         };
         let exchange = |request| self.exchange(&pool, &connector, destination, request, waits).map_err(explain);
-        let Some(token) = self.token(name, &credential, waits).await? else {
+        let Some(token) = self.token(name, credential.token(), waits).await? else {
             return exchange(request).await;
         };
         let (mut head, body) = request.into_parts();
@@ -94,28 +94,35 @@ impl CallEgress {
             self.authorize(&mut head, &body, token, scope.as_ref())?;
             Ok::<_, EgressError>(Request::from_parts(head, full(Bytes::clone(&body))))
         };
-        let response = exchange(request(&token)?).await?;
+        let (response, resource) = (exchange(request(&token)?).await?, Resource::of(destination, head.uri.path()));
+        if response.status().is_success() {
+            credential.note_success(resource);
+        }
         // AWS reports expired and revoked keys with the same statuses as many other errors.
         if scope.is_some() && matches!(response.status().as_u16(), 400 | 403) {
             credential.doubt(&token);
         }
-        if response.status() != StatusCode::UNAUTHORIZED || !credential.reject(&token) {
+        if response.status() != StatusCode::UNAUTHORIZED || !credential.reject(&token, resource) {
             return Ok(response);
         }
         debug!(%destination, "{destination} rejected the token of credential {name:?}; resending with a new one");
-        match self.token(name, &credential, waits).await? {
-            Some(token) => exchange(request(&token)?).await,
-            None => Ok(response),
+        let successor = credential.successor(&token).map_err(|why| format!("{destination} responded 401, and {why}"));
+        let successor = self.token(name, successor, waits).await?;
+        let response = exchange(request(&successor)?).await?;
+        if response.status().is_success() {
+            credential.note_help(resource);
         }
+        Ok(response)
     }
 
-    async fn token(
+    /// Waits for a token, within the request's time limit.
+    async fn token<T>(
         &self,
         name: &str,
-        credential: &Arc<Credential>,
+        token: impl Future<Output = Result<T, String>>,
         waits: Waits,
-    ) -> Result<Option<Arc<Token>>, EgressError> {
-        let mut token = pin!(credential.token());
+    ) -> Result<T, EgressError> {
+        let mut token = pin!(token);
         if let Some(token) = token.as_mut().now_or_never() {
             return token.map_err(|why| unavailable(name, &why));
         }

@@ -1,10 +1,13 @@
 //! HTTP requests through tinyproxy.
 
+use std::net::TcpListener;
+
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::tools::tool;
+use outboxd_test_support::wait_for;
 
 use crate::servers::daemon::{Daemon, certificate};
-use crate::stage::Stage;
+use crate::stage::{PATIENCE, Stage};
 
 const PASSWORD: &str = "s3cretCanary";
 
@@ -119,6 +122,26 @@ fn a_message_outlasts_missing_credentials_a_wrong_password_and_an_outage() {
     let shown = stage.wait_until(&id, "delivered");
     assert_eq!(shown["attempts"], 1, "the proxy's failures use no attempt");
     assert!(!format!("{shown}{}", relay.log()).contains("Canary"));
+}
+
+#[test]
+fn a_proxy_that_accepts_and_closes_uses_no_attempt() {
+    let (Some(proxy), target) = (tinyproxy(""), Receiver::start()) else { return };
+    proxy.kill();
+    let listener = TcpListener::bind(("127.0.0.1", proxy.port)).unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let stage = posting_to(&target.url("/hook"), "", &format!("[proxy]\nurl = {:?}", login(&proxy)));
+    let (_relay, id) = (stage.relay(), stage.publish("orders", "{}"));
+
+    let has_failed = || {
+        drop(listener.accept());
+        stage.show(&id)["last_error"].to_string().contains("closes connections without a response")
+    };
+    assert!(wait_for(PATIENCE, has_failed), "{:#}", stage.show(&id));
+    drop(listener);
+    proxy.start();
+
+    assert_eq!(stage.wait_until(&id, "delivered")["attempts"], 1);
 }
 
 #[test]

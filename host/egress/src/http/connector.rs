@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -74,11 +75,44 @@ impl Connector {
         Ok(connect_first(&addresses, open).await?)
     }
 
+    /// A proxy that closes the connection or stays silent may be failing, or may report an unreachable target that way.
+    /// The target is blamed only if the proxy responds to another request.
     async fn through(&self, proxy: &Proxy, target: String, until: Instant) -> Result<TcpStream, Failure> {
+        if let Some(tcp) = self.tunnel(proxy, &target, until).await? {
+            return Ok(tcp);
+        }
+        if !self.responds(proxy, until).await {
+            return Err(Failure::of_proxy(proxy, "closes connections without a response; check its log"));
+        }
+        // The proxy may have recovered just now.
+        self.tunnel(proxy, &target, until).await?.ok_or_else(|| {
+            let why = format!("closed the connection instead of connecting to {target}; check its log");
+            tunnel::refusal(proxy, why)
+        })
+    }
+
+    /// Returns None if the proxy closes the connection without a response.
+    async fn tunnel(&self, proxy: &Proxy, target: &str, until: Instant) -> Result<Option<TcpStream>, Failure> {
         let tcp = self.reach(proxy, until).await?;
-        let late =
-            |_| Failure::Target(EgressError::Connect(format!("proxy {proxy} did not connect to {target} in time")));
-        timeout_at(until, tunnel::open(proxy, tcp, &target)).await.map_err(late)?
+        let mut opened = pin!(timeout_at(until, tunnel::open(proxy, tcp, target)));
+        let check = async {
+            sleep(until.saturating_duration_since(Instant::now()) / 2).await;
+            self.responds(proxy, until).await
+        };
+        let (opened, responds) = tokio::select! {
+            biased;
+            opened = &mut opened => (opened, false),
+            responds = check => (opened.await, responds),
+        };
+        opened.map_err(|_| match responds {
+            true => tunnel::refusal(proxy, format_args!("did not connect to {target} in time")),
+            false => Failure::of_proxy(proxy, "accepts connections but does not respond; check its log"),
+        })?
+    }
+
+    async fn responds(&self, proxy: &Proxy, until: Instant) -> bool {
+        let Ok(tcp) = self.reach(proxy, until).await else { return false };
+        timeout_at(until, tunnel::responds(proxy, tcp)).await.unwrap_or(false)
     }
 
     /// The proxy is the operator's choice, so its addresses need no grant.
@@ -174,7 +208,71 @@ async fn connect(address: SocketAddr, until: Instant) -> Result<TcpStream, Failu
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::super::dns::SystemResolver;
+    use super::super::tls::{TlsRoots, client_config};
     use super::*;
+
+    const CLOSE: &str = "close";
+    const SILENCE: &str = "silence";
+
+    /// Asks for a tunnel twice through a proxy that treats its connections as `script` says, and closes later ones.
+    async fn through(script: &'static [&'static str], limit: Duration) -> [Result<(), EgressError>; 2] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let proxy = Proxy::parse(&format!("shop:password@{}", listener.local_addr().unwrap())).unwrap();
+        tokio::spawn(async move {
+            let mut open = vec![];
+            for step in script.iter().chain(std::iter::repeat(&CLOSE)) {
+                let (mut tcp, _) = listener.accept().await.unwrap();
+                if *step == CLOSE {
+                    continue;
+                }
+                if *step != SILENCE && tcp.read(&mut [0; 1024]).await.unwrap() > 0 {
+                    tcp.write_all(format!("HTTP/1.1 {step}\r\n\r\n").as_bytes()).await.unwrap();
+                }
+                open.push(tcp);
+            }
+        });
+        let connector = Connector {
+            guard: Arc::default(),
+            tls: client_config(&TlsRoots::default()).unwrap(),
+            lookups: Lookups::new(Arc::new(SystemResolver)),
+            proxies: Arc::default(),
+        };
+        let open = async || {
+            let opened = connector.through(&proxy, "target.invalid:443".into(), Instant::now() + limit).await;
+            opened.map(drop).map_err(EgressError::from)
+        };
+        [open().await, open().await]
+    }
+
+    #[tokio::test]
+    async fn the_target_is_blamed_only_if_the_proxy_responds() {
+        let (long, short) = (Duration::from_secs(60), Duration::from_secs(1));
+
+        let (closing, silent, recovered, refusing, waiting) = tokio::join!(
+            through(&[], long),
+            through(&[SILENCE, SILENCE], short),
+            through(&[CLOSE, "400", "200"], long),
+            through(&[CLOSE, "400", CLOSE], long),
+            through(&[SILENCE, "400"], short * 2),
+        );
+
+        assert!(matches!(closing[0], Err(EgressError::Unavailable(_))), "{closing:?}");
+        assert!(matches!(silent[0], Err(EgressError::Unavailable(_))), "{silent:?}");
+        assert_eq!(recovered[0], Ok(()));
+        assert!(matches!(refusing[0], Err(EgressError::Connect(_))), "{refusing:?}");
+        assert!(matches!(waiting[0], Err(EgressError::Connect(_))), "{waiting:?}");
+    }
+
+    #[tokio::test]
+    async fn a_rejected_password_is_not_sent_again_at_once() {
+        let [first, second] = through(&["407", "200"], Duration::from_secs(60)).await;
+
+        assert!(matches!(first, Err(EgressError::Unavailable(_))) && second == first, "{first:?} {second:?}");
+    }
 
     #[test]
     fn families_alternate_and_each_keeps_its_order() {

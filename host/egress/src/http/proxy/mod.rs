@@ -1,6 +1,7 @@
 //! The operator's outbound proxy, and the decision which connections go through it. Pure.
 
 mod exception;
+mod rejections;
 mod server;
 pub(crate) mod tunnel;
 

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use secrecy::{ExposeSecret as _, SecretString};
 
+use super::rejections::Rejections;
 use crate::guard::destination::{Host, parse_port, split_port};
 
 /// An HTTP proxy. Clones share the password.
@@ -23,6 +24,7 @@ pub struct Proxy {
     password: Arc<Mutex<Option<SecretString>>>,
     /// Is read again for each new connection.
     password_file: Option<PathBuf>,
+    pub(super) rejections: Arc<Mutex<Rejections>>,
 }
 
 impl Proxy {
@@ -44,6 +46,7 @@ impl Proxy {
             user: decoded(user),
             password: Arc::new(Mutex::new(decoded(password).map(SecretString::from))),
             password_file: None,
+            rejections: Arc::default(),
         })
     }
 

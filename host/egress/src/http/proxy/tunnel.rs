@@ -5,11 +5,13 @@ use std::fmt::Display;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tokio::time::Instant;
 
 use super::server::Proxy;
 use crate::call::error::EgressError;
 
 const HEAD_BYTES_MAX: usize = 16 << 10;
+const AGENT: &str = concat!("outboxd/", env!("CARGO_PKG_VERSION"));
 const NOT_A_PROXY: &str = "did not respond as an HTTP proxy; check the port in its URL";
 
 /// The reason why a connection could not be opened.
@@ -35,33 +37,34 @@ impl From<Failure> for EgressError {
     }
 }
 
-/// Turns a new connection to `proxy` into one to `target`, which is `host:port`.
-pub(crate) async fn open(proxy: &Proxy, mut tcp: TcpStream, target: &str) -> Result<TcpStream, Failure> {
+/// Turns a new connection to `proxy` into one to `target`, which is `host:port`. Returns None if the proxy closes the
+/// connection without a response.
+pub(crate) async fn open(proxy: &Proxy, mut tcp: TcpStream, target: &str) -> Result<Option<TcpStream>, Failure> {
     let authorization = proxy.authorization();
-    let login = authorization.as_ref().map(|value| format!("Proxy-Authorization: {value}\r\n")).unwrap_or_default();
-    let agent = concat!("outboxd/", env!("CARGO_PKG_VERSION"));
-    let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\nUser-Agent: {agent}\r\n{login}\r\n");
-    // Some proxies refuse a target by closing the connection.
-    let closed =
-        || refusal(proxy, format_args!("closed the connection instead of connecting to {target}; check its log"));
-    tcp.write_all(request.as_bytes()).await.map_err(|_| closed())?;
-    let mut head = Vec::with_capacity(512);
-    // Targets speak only after the client, so no read can take a byte of theirs.
-    let status = loop {
-        if tcp.read_buf(&mut head).await.unwrap_or(0) == 0 {
-            return Err(closed());
-        }
-        if let Some(status) = status(&head).map_err(|why| Failure::of_proxy(proxy, why))? {
-            break status;
-        }
+    let rejected = |status| {
+        let problem = if authorization.is_some() { "rejected the credentials" } else { "requires credentials" };
+        let advice = "set user and password in [proxy] for Basic authentication";
+        Failure::of_proxy(proxy, format_args!("{problem} (status {status}); {advice}"))
     };
+    let recent = authorization.as_ref().and_then(|value| proxy.rejections.lock().recent(value, target, Instant::now()));
+    if let Some(status) = recent {
+        return Err(rejected(status));
+    }
+    let login = authorization.as_ref().map(|value| format!("Proxy-Authorization: {value}\r\n")).unwrap_or_default();
+    let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\nUser-Agent: {AGENT}\r\n{login}\r\n");
+    let response = exchange(&mut tcp, &request).await.map_err(|why| Failure::of_proxy(proxy, why))?;
+    let Some(status) = response else { return Ok(None) };
     match status {
-        200..300 => Ok(tcp),
+        200..300 => {
+            proxy.rejections.lock().clear();
+            Ok(Some(tcp))
+        }
         // tinyproxy responds 401 to a wrong password.
         401 | 407 => {
-            let problem = if authorization.is_some() { "rejected the credentials" } else { "requires credentials" };
-            let advice = "set user and password in [proxy] for Basic authentication";
-            Err(Failure::of_proxy(proxy, format_args!("{problem} (status {status}); {advice}")))
+            if let Some(value) = &authorization {
+                proxy.rejections.lock().note(value, target, status, Instant::now());
+            }
+            Err(rejected(status))
         }
         500.. => Err(refusal(proxy, format_args!("cannot reach {target} (status {status})"))),
         _ => {
@@ -74,7 +77,29 @@ pub(crate) async fn open(proxy: &Proxy, mut tcp: TcpStream, target: &str) -> Res
     }
 }
 
-fn refusal(proxy: &Proxy, why: impl Display) -> Failure {
+/// Whether the proxy responds, with any status, to a request that involves no target.
+pub(crate) async fn responds(proxy: &Proxy, mut tcp: TcpStream) -> bool {
+    let host = format!("{}:{}", proxy.host, proxy.port);
+    let request = format!("OPTIONS * HTTP/1.1\r\nHost: {host}\r\nUser-Agent: {AGENT}\r\nMax-Forwards: 0\r\n\r\n");
+    matches!(exchange(&mut tcp, &request).await, Ok(Some(_)))
+}
+
+/// Returns the status of the response, or None if the connection ends first.
+async fn exchange(tcp: &mut TcpStream, request: &str) -> Result<Option<u16>, &'static str> {
+    if tcp.write_all(request.as_bytes()).await.is_err() {
+        return Ok(None);
+    }
+    let mut head = Vec::with_capacity(512);
+    // Targets speak only after the client, so no read can take a byte of theirs.
+    while tcp.read_buf(&mut head).await.unwrap_or(0) > 0 {
+        if let Some(status) = status(&head)? {
+            return Ok(Some(status));
+        }
+    }
+    Ok(None)
+}
+
+pub(crate) fn refusal(proxy: &Proxy, why: impl Display) -> Failure {
     Failure::Target(EgressError::Connect(format!("proxy {proxy} {why}")))
 }
 

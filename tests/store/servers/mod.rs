@@ -2,8 +2,12 @@
 
 /// The connections to a server.
 mod budget;
+/// Databases that hang beside working ones.
+mod hung;
 /// Names, migrations and poolers.
 mod open;
+/// The mock of a pooler that `hung` uses.
+mod pausing;
 /// The shared poll and listener.
 mod poll;
 

@@ -83,6 +83,10 @@ impl SharedDatabase for Shared {
         self.pool.vacancy(class).await
     }
 
+    async fn responds(&self, limit: Duration) -> Result<(), StoreError> {
+        self.pool.responds(limit).await
+    }
+
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError> {
         let group = group(&self.pool, options, &self.sql, new_id(), Class::Admin);
         let mut rows: Vec<(Text, Text, bool)> = group.rows(fill!(self.sql.identity, options.table.schema())).await?;

@@ -6,17 +6,18 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use sqlx::postgres::PgConnection;
 use sqlx::{AssertSqlSafe, Connection, Row};
+use tokio::sync::OnceCell;
 use tracing::{Instrument as _, Span};
 
 use super::connect::{Group, Parts};
-use super::driver::{connector, listen_connector};
+use super::driver::{PgConnector, connector, listen_connector};
 use super::migrate::version_of;
 use super::session::{self, shared_opener};
 use super::settings::{Purpose, switch_to};
 use super::shared_listener::SharedListener;
 use super::vacuum::Vacuum;
 use super::{Postgres, Statements, notices};
-use crate::connections::Connections;
+use crate::connections::{Connections, Opener, Writable as _, hang_up};
 use crate::error::READ_ONLY;
 use crate::migrate::require_version_min;
 use crate::row::milliseconds;
@@ -50,8 +51,9 @@ impl Shared {
         listen_server: Arc<ServerPool<PgConnection>>,
         poll_interval: Duration,
     ) -> Result<Self, StoreError> {
-        let new_pool = |server: Arc<ServerPool<PgConnection>>, connector, pooler| {
-            let open = shared_opener(connector, pooler, server.budget().spare.clone());
+        let new_pool = |server: Arc<ServerPool<PgConnection>>, connector: PgConnector, pooler| {
+            let open = shared_opener(connector.clone(), pooler, server.budget().spare.clone());
+            let open = if pooler == Pooler::None { after_first_response(connector, open) } else { open };
             let way = Way::to_server(options.connection_age_max, Instant::now());
             DatabasePool::new(server, open, way, options.give_up_after())
         };
@@ -84,6 +86,26 @@ impl Shared {
     fn for_opening(&self, options: &StoreOptions) -> Connections<PgConnection> {
         borrow(&self.pool, options, options.pooler, new_id(), Purpose::People)
     }
+}
+
+/// Delays `open` until the database has responded once. Its check for a pooler holds the server's one spare connection, so
+/// databases that accept a login and then hang would keep all others from being opened.
+fn after_first_response(connector: PgConnector, open: Opener<PgConnection>) -> Opener<PgConnection> {
+    let shared = Arc::new((connector, open, OnceCell::new()));
+    Box::new(move || {
+        let shared = shared.clone();
+        Box::pin(async move {
+            let (connector, open, responded) = &*shared;
+            let ask = async {
+                let mut connection = connector.open().await?.connection;
+                connection.is_writable().await?;
+                hang_up(connection);
+                Ok::<_, StoreError>(())
+            };
+            responded.get_or_try_init(|| ask).await?;
+            open().await
+        })
+    })
 }
 
 fn group(pool: &Pool, options: &StoreOptions, outbox: u64, purpose: Purpose) -> Group {
@@ -134,6 +156,10 @@ impl SharedDatabase for Shared {
         self.pool.vacancy(class).await
     }
 
+    async fn responds(&self, limit: Duration) -> Result<(), StoreError> {
+        self.pool.responds(limit).await
+    }
+
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError> {
         let connections = self.for_opening(options);
         let query = sqlx::raw_sql(include_str!("sql/identity.sql"));
@@ -165,7 +191,13 @@ async fn unchanged_version(
     options: &StoreOptions,
     prepare: Prepare,
 ) -> Result<Option<Migrated>, StoreError> {
-    let version = version_of(connection, &options.table).await?;
+    // Behind a pooler, the session has no lock timeout.
+    let mut transaction = connection.begin().await?;
+    let limit = format!("set local lock_timeout = {}", milliseconds(options.lock_timeout));
+    sqlx::raw_sql(AssertSqlSafe(limit)).execute(&mut *transaction).await?;
+    let version = version_of(&mut transaction, &options.table).await;
+    transaction.rollback().await?;
+    let version = version?;
     if prepare == Prepare::Migrate {
         let outdated = Statements::new(&Names::postgres(&options.table)).outdated.clone();
         if version.from < version.to || session::ask::<(bool,)>(connection, outdated).await? == Some((true,)) {

@@ -20,6 +20,12 @@ pub(crate) enum Class {
     /// Vacuums, and statements whose predecessor was slow. However many outboxes are locked, they then only
     /// wait for each other.
     Slow,
+    /// The first check that a database responds.
+    Check,
+    /// The check of a database that has missed one.
+    Recheck,
+    /// The check of a database that has missed several. However many hang, they only wait for each other.
+    Silent,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +66,11 @@ pub(crate) fn admits(slots: usize, held: &[Request], request: Request) -> bool {
         return of_database < slots.div_ceil(2) && of_outbox < (slots / 6).max(1);
     }
     let shared = unreserved(slots).saturating_sub(listeners);
-    let class_max = if request.class == Class::Claim { shared } else { (unreserved(slots) / 4).max(1) };
+    let class_max = match request.class {
+        Class::Claim => shared,
+        Class::Check => (shared / 3).max(1),
+        _ => (unreserved(slots) / 4).max(1),
+    };
     rivals < shared && of_class < class_max && of_database < shared - shared / 4 && of_outbox < (shared / 2).max(1)
 }
 
@@ -121,6 +131,16 @@ mod tests {
             let held = filled(slots, (0..100).map(|one| of(Class::Slow, one, one)));
 
             assert!(admits(slots, &held, of(Class::Claim, 0, 100)), "{slots}");
+        }
+    }
+
+    #[test]
+    fn any_number_of_silent_databases_leaves_room_for_claims_and_new_databases() {
+        for slots in 3..60 {
+            let held = filled(slots, (0..100).map(|one| of(Class::Silent, one, one)));
+
+            assert!(admits(slots, &held, of(Class::Claim, 100, 100)), "{slots}");
+            assert!(admits(slots, &held, of(Class::Check, 100, 100)), "{slots}");
         }
     }
 

@@ -20,6 +20,8 @@ pub(crate) struct Budget {
     /// Outboxes are opened and migrated a few at a time, so that a thousand new ones don't fill the queue.
     pub(super) opens: Semaphore,
     pub(super) migrations: Semaphore,
+    /// One check of a silent database keeps its slot, so that a database that is only slow gets through in the end.
+    pub(super) patient_check: Semaphore,
 }
 
 #[derive(Default)]
@@ -45,6 +47,7 @@ impl Budget {
             listeners: Semaphore::new(listeners_max(slots)),
             opens: Semaphore::new(3),
             migrations: Semaphore::new(2),
+            patient_check: Semaphore::new(1),
         })
     }
 
@@ -84,6 +87,24 @@ impl Queue {
             }
         }
         admitted
+    }
+}
+
+impl Slot {
+    pub(super) fn class(&self) -> Class {
+        self.request.class
+    }
+
+    /// Whether another database waits, and would be admitted without this slot.
+    pub(super) fn is_wanted(&self) -> bool {
+        let queue = self.budget.queue.lock();
+        let mut held = queue.held.clone();
+        if let Some(index) = held.iter().position(|held| *held == self.request) {
+            held.swap_remove(index);
+        }
+        queue.waiting.iter().any(|(other, sender)| {
+            other.database != self.request.database && !sender.is_closed() && admits(self.budget.slots, &held, *other)
+        })
     }
 }
 

@@ -1,7 +1,8 @@
 //! Opens many outboxes within one connection budget per database server.
 //!
 //! Outboxes with the same URL share a database's connections (`pool.rs`), its poll (`poll.rs`) and its listener.
-//! Databases with the same host and port share a budget (`budget.rs`, `admission.rs`).
+//! Databases with the same host and port share a budget (`budget.rs`, `admission.rs`), but can hang one by one
+//! (`pool/check.rs`).
 
 pub(crate) mod admission;
 pub(crate) mod budget;
@@ -11,7 +12,7 @@ pub(crate) mod pool;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use outboxd_core::DatabaseKind;
@@ -29,6 +30,9 @@ use crate::{Migrated, Store, StoreError, StoreOptions, connect, mysql, postgres,
 
 /// The smallest budget: a settle, a spare, and two for other statements, so that one stuck outbox doesn't stop the rest.
 pub const SERVER_CONNECTIONS_MIN: usize = 4;
+
+/// The longest wait for a lock while an outbox has its turn to be opened. It then queues again.
+const OPEN_LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The settings of [`Servers`].
 #[derive(Clone, Copy, Debug)]
@@ -90,6 +94,16 @@ pub(crate) trait SharedDatabase: Send + Sync {
     /// Waits for a slot for a connection that the caller opens itself.
     async fn vacancy(&self, class: Class) -> Slot;
 
+    /// Waits for the database's first response, or for its return after a silence.
+    async fn responds(&self, _limit: Duration) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    /// The option that limits a wait for a lock.
+    fn lock_timeout<'a>(&self, options: &'a mut StoreOptions) -> &'a mut Duration {
+        &mut options.lock_timeout
+    }
+
     /// Returns a string that is the same for every URL and name that leads to this table, which need not exist yet.
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError>;
 
@@ -101,6 +115,8 @@ pub(crate) trait SharedDatabase: Send + Sync {
             checked if prepare == Prepare::Check => checked.map(Some),
             // This only installs MySQL's missing procedures.
             Ok(version) if version.from == version.to => crate::migrate(options).await.map(Some),
+            // It would only hold up the migrations of others.
+            Err(error @ (StoreError::Locked(_) | StoreError::Unavailable(_))) => Err(error),
             _ => Ok(None),
         }
     }
@@ -151,9 +167,17 @@ impl Servers {
         Ok(self.join(&self.entry(options)?, options).await?.0)
     }
 
+    /// Checks that the outbox's database responds within about `limit`, not counting its wait for a connection. Any number
+    /// of calls may run at once: those for one database share a check, and one that hangs makes room for the others.
+    pub async fn responds(&self, options: &StoreOptions, limit: Duration) -> Result<(), StoreError> {
+        let entry = self.entry(options)?;
+        entry.database.responds(limit).await
+    }
+
     /// Connects, and asks the server which table this is. Fails while that table is open under another name.
     pub async fn connect_as(&self, name: &str, options: &StoreOptions) -> Result<Store, StoreError> {
         let entry = self.entry(options)?;
+        entry.database.responds(options.give_up_after()).await?;
         let _turn = entry.database.budget().opens.acquire().await;
         self.join_as(name, &entry, options).await
     }
@@ -167,10 +191,23 @@ impl Servers {
         prepare: Prepare,
     ) -> Result<(Store, Migrated), StoreError> {
         let entry = self.entry(options)?;
-        let turn = entry.database.budget().opens.acquire().await;
+        entry.database.responds(options.give_up_after()).await?;
+        let mut turn = entry.database.budget().opens.acquire().await;
         let store = self.join_as(name, &entry, options).await?;
-        if let Some(migrated) = entry.database.prepared(options, prepare).await? {
-            return Ok((store, migrated));
+        let (mut impatient, started) = (options.clone(), Instant::now());
+        let lock_timeout = std::mem::replace(entry.database.lock_timeout(&mut impatient), OPEN_LOCK_TIMEOUT);
+        loop {
+            let tried_at = Instant::now();
+            match entry.database.prepared(&impatient, prepare).await {
+                Ok(Some(migrated)) => return Ok((store, migrated)),
+                Ok(None) => break,
+                // SQLite reports a lock as `Unavailable`.
+                Err(StoreError::Locked(_) | StoreError::Unavailable(_))
+                    if tried_at.elapsed() >= OPEN_LOCK_TIMEOUT && started.elapsed() < lock_timeout => {}
+                Err(error) => return Err(error),
+            }
+            drop(turn);
+            turn = entry.database.budget().opens.acquire().await;
         }
         drop(turn);
         let _turn = entry.database.budget().migrations.acquire().await;

@@ -3,14 +3,17 @@
 //! A statement first gets a slot of the budget, and then an idle connection to its database or a new one. Before a new
 //! one is opened, idle ones to other databases are closed until it fits.
 
+mod check;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout, timeout_at};
 
+use self::check::{Checks, Responses};
 use super::admission::{Class, Request};
 use super::budget::{Budget, Slot};
 use crate::StoreError;
@@ -38,6 +41,8 @@ pub(crate) struct ServerPool<C: Writable> {
     /// Held by the poll whose turn it is to replace another database's connection.
     reconnects: tokio::sync::Mutex<()>,
     databases: AtomicUsize,
+    /// `None` for files, which are not checked.
+    checks: Option<Mutex<Checks>>,
 }
 
 struct Pooled<C> {
@@ -56,7 +61,12 @@ impl<C: Writable> ServerPool<C> {
             idle: Mutex::default(),
             reconnects: tokio::sync::Mutex::default(),
             databases: AtomicUsize::new(0),
+            checks: Some(Mutex::default()),
         }
+    }
+
+    pub(crate) fn for_files(connections_max: usize) -> Self {
+        ServerPool { checks: None, ..ServerPool::new(connections_max) }
     }
 
     pub(crate) fn budget(&self) -> &Budget {
@@ -83,12 +93,24 @@ pub(crate) struct DatabasePool<C: Writable> {
     way: Way,
     give_up_after: Duration,
     failure: Mutex<Option<(Instant, StoreError)>>,
+    responses: Mutex<Responses>,
+    /// Held while a new or silent database is checked. It contains the last error, for those who waited.
+    checking: tokio::sync::Mutex<Option<(Instant, StoreError)>>,
 }
 
 impl<C: Writable> DatabasePool<C> {
     pub(crate) fn new(server: Arc<ServerPool<C>>, open: Opener<C>, way: Way, give_up_after: Duration) -> Arc<Self> {
         server.databases.fetch_add(1, Relaxed);
-        Arc::new(DatabasePool { id: new_id(), server, open, way, give_up_after, failure: Mutex::default() })
+        Arc::new(DatabasePool {
+            id: new_id(),
+            server,
+            open,
+            way,
+            give_up_after,
+            failure: Mutex::default(),
+            responses: Mutex::default(),
+            checking: tokio::sync::Mutex::default(),
+        })
     }
 
     pub(crate) fn budget(&self) -> &Budget {
@@ -137,7 +159,9 @@ impl<C: Writable> DatabasePool<C> {
         let (used, slots) = (idle.len() + self.server.budget.in_use(), self.server.budget.slots);
         let may_change = |pooled: &Pooled<C>| used > if pooled.has_polled { slots } else { slots / 2 };
         let alike = idle.iter().rposition(|pooled| is_ours(pooled) && *pooled.settings == *settings);
-        let index = alike.or_else(|| idle.iter().rposition(|pooled| is_ours(pooled) && may_change(pooled)));
+        let blank = || idle.iter().rposition(|pooled| is_ours(pooled) && pooled.settings.is_empty());
+        let index =
+            alike.or_else(blank).or_else(|| idle.iter().rposition(|pooled| is_ours(pooled) && may_change(pooled)));
         index.map(|index| idle.remove(index))
     }
 
@@ -151,7 +175,12 @@ impl<C: Writable> DatabasePool<C> {
         let opened_at = Instant::now();
         let opened = timeout_at(deadline.into(), (self.open)()).await;
         match opened.unwrap_or_else(|_| Err(StoreError::late(self.give_up_after))) {
-            Ok(connection) => Ok(self.fresh(connection, opened_at)),
+            Ok(connection) => {
+                if let Some(checks) = &self.server.checks {
+                    checks.lock().last_login = opened_at.elapsed();
+                }
+                Ok(self.fresh(connection, opened_at))
+            }
             Err(error) => {
                 *self.failure.lock() = Some((Instant::now(), error.clone()));
                 Err(error)
@@ -166,6 +195,7 @@ impl<C: Writable> DatabasePool<C> {
 
     fn keep(&self, mut pooled: Pooled<C>) {
         pooled.times.responded_at = Instant::now();
+        self.responses.lock().responded(pooled.times.responded_at);
         self.server.idle.lock().push(pooled);
     }
 
@@ -210,35 +240,52 @@ impl<C: Writable> Borrower<C> {
         })
     }
 
-    /// Runs `work` in a task that owns its connection. The wait for a slot has a time limit of its own, so that a long
-    /// queue is not mistaken for a frozen server.
+    /// Runs `work` in a task that owns its connection.
     pub(crate) async fn run<T, F>(self: &Arc<Self>, work: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: for<'c> FnOnce(&'c mut C) -> Work<'c, T> + Send + 'static,
     {
+        let (pool, class) = (&self.pool, self.request.class);
+        let (held, checked) = loop {
+            pool.wait_until_ready(class).await?;
+            let held = self.queue().await?;
+            if !pool.is_ready(class) {
+                continue;
+            }
+            if !pool.needs_check(class) {
+                break (held, None);
+            }
+            if let Some(checked) = pool.check(&held.0, pool.take(&self.settings, Instant::now())).await? {
+                break (held, Some(checked));
+            }
+        };
+        let this = self.clone();
+        let task = tokio::spawn(async move {
+            let started = Instant::now();
+            let result = this.run_now(work, checked, started).await;
+            this.was_slow.store(started.elapsed() >= SLOW, Relaxed);
+            drop(held);
+            result
+        });
+        task.await.map_err(StoreError::aborted)?
+    }
+
+    /// Waits for a slot. This has a time limit of its own, so that a long queue is not mistaken for a frozen server.
+    async fn queue(&self) -> Result<(Slot, Option<OwnedSemaphorePermit>), StoreError> {
         let limit = self.pool.give_up_after;
         let queued = async {
-            let permit = self.permits.clone().acquire_owned().await;
+            let permit = self.permits.clone().acquire_owned().await.ok();
             (self.pool.server.budget.acquire(self.request()).await, permit)
         };
-        let held = timeout(limit, queued).await.map_err(|_| {
+        timeout(limit, queued).await.map_err(|_| {
             // It may have recovered, and would otherwise never get past the others to show that.
             self.was_slow.store(false, Relaxed);
             StoreError::Unavailable(format!(
                 "no connection became free within {:.1} s; the server is slow, or relay.connections_per_server is too low",
                 limit.as_secs_f64()
             ))
-        })?;
-        let this = self.clone();
-        let task = tokio::spawn(async move {
-            let started = Instant::now();
-            let result = this.run_now(work, started).await;
-            this.was_slow.store(started.elapsed() >= SLOW, Relaxed);
-            drop(held);
-            result
-        });
-        task.await.map_err(StoreError::aborted)?
+        })
     }
 
     fn request(&self) -> Request {
@@ -250,13 +297,13 @@ impl<C: Writable> Borrower<C> {
         }
     }
 
-    async fn run_now<T, F>(&self, work: F, now: Instant) -> Result<T, StoreError>
+    async fn run_now<T, F>(&self, work: F, checked: Option<Pooled<C>>, now: Instant) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: for<'c> FnOnce(&'c mut C) -> Work<'c, T> + Send + 'static,
     {
         let (pool, deadline) = (&self.pool, now + self.pool.give_up_after);
-        let mut pooled = match pool.take(&self.settings, now) {
+        let mut pooled = match checked.or_else(|| pool.take(&self.settings, now)) {
             Some(idle) => {
                 if pool.way.starts_renewal(now) {
                     tokio::spawn(pool.clone().renew());
@@ -286,7 +333,7 @@ impl<C: Writable> Borrower<C> {
                 Err(error.into())
             }
             Err(_) => {
-                pool.way.broke(Instant::now());
+                pool.missed(now);
                 Err(StoreError::late(pool.give_up_after))
             }
         }

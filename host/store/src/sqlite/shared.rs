@@ -44,7 +44,7 @@ pub(crate) struct Files {
 
 impl Files {
     pub(crate) fn new(poll_interval: Duration) -> Self {
-        Files { pool: Arc::new(ServerPool::new(CONNECTIONS_MAX)), poller: Poller::start(Stamps, poll_interval) }
+        Files { pool: Arc::new(ServerPool::for_files(CONNECTIONS_MAX)), poller: Poller::start(Stamps, poll_interval) }
     }
 }
 
@@ -79,6 +79,10 @@ impl SharedDatabase for Shared {
 
     async fn vacancy(&self, class: Class) -> Slot {
         self.pool.vacancy(class).await
+    }
+
+    fn lock_timeout<'a>(&self, options: &'a mut StoreOptions) -> &'a mut Duration {
+        &mut options.statement_timeout
     }
 
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError> {

@@ -210,7 +210,7 @@ fn a_frozen_server_and_a_second_name_are_reported_beside_the_others() {
     for shown in [stats.ok(), doctor.stdout] {
         assert_eq!(shown.matches("the database is unavailable").count(), 40, "{shown}");
         assert_eq!(shown.matches("is the same table").count(), 1, "{shown}");
-        assert!(shown.contains("its server does not respond"), "most were not waited for: {shown}");
+        assert_eq!(shown.matches("no response within").count(), 40, "{shown}");
     }
 }
 

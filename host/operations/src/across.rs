@@ -1,5 +1,5 @@
-//! Asks many outboxes the same question, a few at a time. One that fails or hangs is reported, and holds up no other
-//! server.
+//! Asks many outboxes the same question, a few at a time. One that fails or hangs is reported, and says nothing
+//! about the others: a pooler can have working and hung databases at one address.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -10,12 +10,10 @@ use outboxd_store::StoreError;
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 
-/// The most outboxes of one server that are asked at once. If so many in a row are silent, its others are not asked.
+/// The most outboxes of one server that are asked at once.
 const PER_SERVER_MAX: usize = 4;
 /// The most outboxes that are asked at once.
 const RUNNING_MAX: usize = 128;
-/// An outbox that is unavailable after this long counts as silent. A quicker failure costs the others nothing.
-const SILENT_AFTER: Duration = Duration::from_secs(2);
 
 /// An outbox, with whatever gives access to it.
 #[derive(Clone)]
@@ -58,8 +56,6 @@ struct Server {
     /// Indexes of targets.
     waiting: VecDeque<usize>,
     running: usize,
-    /// Silent outboxes since the last response.
-    silent: usize,
 }
 
 impl<S: Clone> Across<S> {
@@ -86,31 +82,23 @@ impl<S: Clone> Across<S> {
             for server in servers.values_mut() {
                 while !is_late
                     && running.len() < RUNNING_MAX
-                    && server.running + server.silent < PER_SERVER_MAX
+                    && server.running < PER_SERVER_MAX
                     && let Some(index) = server.waiting.pop_front()
                 {
                     server.running += 1;
                     running.push(ask(index, work(self.targets[index].handle.clone()), self.patience));
                 }
             }
-            let Some((index, took, result)) = running.next().await else { break };
+            let Some((index, result)) = running.next().await else { break };
             let target = &self.targets[index];
-            let is_silent = took >= SILENT_AFTER && matches!(result, Err(StoreError::Unavailable(_)));
-            let server = servers.entry(target.server.clone()).or_default();
-            server.running -= 1;
-            server.silent = if is_silent && !target.server.is_empty() { server.silent + 1 } else { 0 };
+            servers.entry(target.server.clone()).or_default().running -= 1;
             match result {
                 Ok(found) => take(target.clone(), found),
                 Err(error) => drop(failed.insert(index, error)),
             }
         }
-        for Server { waiting, silent, .. } in servers.into_values() {
-            let error = || match silent {
-                PER_SERVER_MAX => StoreError::Unavailable("its server does not respond".into()),
-                _ => StoreError::Broken("the time ran out before it was asked; select fewer outboxes".into()),
-            };
-            failed.extend(waiting.into_iter().map(|index| (index, error())));
-        }
+        let error = || StoreError::Broken("the time ran out before it was asked; select fewer outboxes".into());
+        failed.extend(servers.into_values().flat_map(|server| server.waiting).map(|index| (index, error())));
         self.drop_failed(failed)
     }
 
@@ -170,15 +158,14 @@ async fn ask<T>(
     index: usize,
     work: impl Future<Output = Result<T, StoreError>>,
     patience: Option<Duration>,
-) -> (usize, Duration, Result<T, StoreError>) {
-    let started = Instant::now();
+) -> (usize, Result<T, StoreError>) {
     let result = match patience {
         Some(patience) => timeout(patience, work)
             .await
             .unwrap_or_else(|_| Err(StoreError::Unavailable(format!("no response within {} s", patience.as_secs())))),
         None => work.await,
     };
-    (index, started.elapsed(), result)
+    (index, result)
 }
 
 #[cfg(test)]
@@ -203,9 +190,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_frozen_server_costs_one_timeout_however_many_outboxes_it_has() {
+    async fn a_frozen_server_holds_up_no_other() {
         let mut across = outboxes(&[("frozen", 1000, PATIENCE * 100), ("well", 1000, Duration::from_millis(1))]);
         let started = Instant::now();
+        across.deadline = Some(started + PATIENCE);
 
         let found = across.all(respond).await.unwrap();
 
@@ -215,8 +203,8 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_few_slow_outboxes_do_not_condemn_their_server() {
-        let mut across = outboxes(&[("a", PER_SERVER_MAX - 1, PATIENCE * 100), ("a", 50, Duration::from_secs(1))]);
+    async fn hung_outboxes_do_not_condemn_their_server() {
+        let mut across = outboxes(&[("a", 3 * PER_SERVER_MAX, PATIENCE * 100), ("a", 50, Duration::from_secs(1))]);
 
         assert_eq!(across.all(respond).await.unwrap().len(), 50);
     }

@@ -126,10 +126,35 @@ pub async fn list_with_warnings(config: &Config) -> anyhow::Result<(Across<Outbo
     Ok((listed, warnings))
 }
 
+fn servers(config: &Config) -> Servers {
+    Servers::new(ServerOptions { connections_max: config.connections_per_server, ..ServerOptions::default() })
+}
+
+/// Leaves out the outboxes whose database is unavailable. All are checked at once, within the connection budget, so that
+/// those that hang cost one wait together. The command itself explains other errors better.
+async fn drop_unavailable(config: &Config, listed: &mut Across<OutboxConfig>) {
+    let servers = &servers(config);
+    let check = |outbox: Target<OutboxConfig>| async move {
+        let error = match options(config, &outbox.handle) {
+            Ok(options) => servers.responds(&options, PATIENCE).await.err(),
+            Err(_) => None,
+        };
+        (outbox, error)
+    };
+    for (outbox, error) in join_all(std::mem::take(&mut listed.targets).into_iter().map(check)).await {
+        match error {
+            Some(error @ StoreError::Unavailable(_)) => {
+                listed.unavailable.push(Unavailable { outbox: outbox.name, error: error.to_string() });
+            }
+            _ => listed.targets.push(outbox),
+        }
+    }
+}
+
 /// Connects to the listed outboxes, within the connection budget. Each of them responds, and is another table.
 pub async fn open(config: &Config, mut listed: Across<OutboxConfig>) -> Across<Store> {
-    let servers =
-        &Servers::new(ServerOptions { connections_max: config.connections_per_server, ..ServerOptions::default() });
+    drop_unavailable(config, &mut listed).await;
+    let servers = &servers(config);
     let connect = |outbox: OutboxConfig| async move {
         let options = options(config, &outbox).map_err(|error| StoreError::Broken(error.to_string()))?;
         servers.connect_as(&outbox.name, &options).await
@@ -140,8 +165,9 @@ pub async fn open(config: &Config, mut listed: Across<OutboxConfig>) -> Across<S
     Across::new(opened, listed.unavailable)
 }
 
-/// Keeps the listed outboxes whose server responds, for commands that open connections of their own.
+/// Keeps the listed outboxes whose database responds and is writable, for commands that open connections of their own.
 pub async fn responding(config: &Config, mut listed: Across<OutboxConfig>) -> Across<OutboxConfig> {
+    drop_unavailable(config, &mut listed).await;
     let probe = |outbox: OutboxConfig| async move {
         let options = options(config, &outbox).map_err(|error| StoreError::Broken(error.to_string()))?;
         match outboxd_store::primary_url(&options).await {

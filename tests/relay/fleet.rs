@@ -1,6 +1,8 @@
 //! One relay with several outboxes: static and discovered ones, on several servers.
 
 mod chaos;
+#[path = "../store/servers/pausing.rs"]
+mod pausing;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,6 +30,18 @@ impl Fleet {
     fn new(outboxes: &str) -> Fleet {
         let stage = Stage::sqlite();
         stage.install_verbs("");
+        Fleet::of(stage, outboxes)
+    }
+
+    /// Has no outboxes yet, and a built-in plugin in place of `verbs`. `more` ends its manifest.
+    fn printing(more: &str) -> Fleet {
+        let stage = Stage::sqlite();
+        let manifest = format!("component = \"builtin:print\"\ntopics = [\"verbs\"]\n{more}");
+        std::fs::write(stage.plugins().join("verbs.toml"), manifest).unwrap();
+        Fleet::of(stage, "")
+    }
+
+    fn of(stage: Stage, outboxes: &str) -> Fleet {
         execute(&stage.database, "create table tenants (name text primary key)");
         let config = std::fs::read_to_string(stage.config()).unwrap();
         let settings = config.split_once('\n').expect("the line of the database").1.to_owned();
@@ -245,6 +259,32 @@ fn a_frozen_server_stops_only_its_outboxes_and_the_relay_is_ready_while_one_work
 }
 
 #[test]
+fn hung_tenants_keep_neither_the_relay_nor_the_commands_from_a_healthy_one_at_their_address() {
+    let (server, fleet) = (TestPostgres::shared(), Fleet::printing(""));
+    let (pooler, healthy) =
+        (pausing::Pausing::before(server.socket(), pausing::Hang::AtLogin), fleet.migrated(server.database()));
+    let hung: Vec<String> = (0..8).map(|number| format!("a{number}")).collect();
+    pooler.pause(&hung);
+    hung.iter().for_each(|name| fleet.add_tenant(name));
+    fleet.add_tenant(database_name(&healthy));
+    fleet.configure(&discovered("tenants", &pooler.url(&healthy, database_name(&healthy))));
+    let id = fleet.publish(&healthy, "{}");
+    let (relay, _) = fleet.relay();
+
+    std::thread::scope(|scope| {
+        let stage = &fleet.stage;
+        let [stats, doctor] = ["stats", "doctor"].map(|command| scope.spawn(move || stage.outboxd(&[command]).stdout));
+        wait_until_open(&relay, &format!("tenants/{}", database_name(&healthy)));
+        assert!(!relay.log().contains("cannot open the outbox"), "it waited for a timeout: {}", relay.log());
+        fleet.wait_until(&healthy, &id, "delivered");
+        for shown in [stats, doctor].map(|command| command.join().unwrap()) {
+            assert_eq!(shown.matches("the database is unavailable").count(), hung.len(), "{shown}");
+            assert!(shown.contains(database_name(&healthy)), "{shown}");
+        }
+    });
+}
+
+#[test]
 fn sighup_adds_and_removes_outboxes_and_names_a_changed_one() {
     let fleet = Fleet::new("");
     let [a, b, c] = ["a", "b", "c"].map(|name| fleet.migrated(fleet.sqlite(name)));
@@ -326,4 +366,47 @@ fn a_schedule_ticks_in_the_outboxes_that_it_names() {
     let listed = get(&address, "/api/schedules?outbox=a");
     assert!(listed.contains("verbs/one") && !listed.contains("verbs/each"), "{listed}");
     relay.wait_for_log("schedule \"verbs/none\" is not published: the relay has [outboxes], so add outbox");
+}
+
+#[test]
+fn a_schedule_without_an_outbox_counts_as_stopped() {
+    let schedule = |name: &str, outbox: &str| format!("[schedule.{name}]\ncron = \"@daily\"\n{outbox}\n");
+    let fleet = Fleet::printing(
+        &[schedule("one", "outbox = 'a'"), schedule("typo", "outbox = 'a/b'"), schedule("none", "")].concat(),
+    );
+    fleet.configure(&entry("a", &fleet.sqlite("a")));
+
+    let (_relay, address) = fleet.relay();
+
+    for (name, stopped) in [("none", 1), ("typo", 1), ("one", 0)] {
+        wait_until(&address, "/metrics", &format!(r#"outboxd_schedule_stopped{{schedule="verbs/{name}"}} {stopped}"#));
+    }
+}
+
+#[test]
+fn a_metric_shows_a_failing_discovery_and_skipped_names_until_the_entry_is_removed() {
+    let fleet = Fleet::printing("");
+    let lite = entry("lite", &fleet.sqlite("lite"));
+    let discover = "discover = { database = \"CONTROL\", query = \"select name from tenants\", interval = \"1s\" }\n";
+    fleet.configure(&format!("{lite}{}{discover}", entry("tenants", &fleet.sqlite("{name}"))));
+    fleet.add_tenant("acme");
+    execute(&fleet.stage.database, "alter table tenants rename name to slug");
+    let (relay, address) = fleet.relay();
+    let shows = |kind: &str, value: u8| {
+        wait_until(
+            &address,
+            "/metrics",
+            &format!(r#"outboxd_discovery_problem{{entry="tenants",kind="{kind}"}} {value}"#),
+        );
+    };
+    shows("failed", 1);
+
+    execute(&fleet.stage.database, "alter table tenants rename slug to name");
+    fleet.add_tenant("two words");
+    shows("skipped-names", 1);
+    shows("failed", 0);
+
+    fleet.configure(&lite);
+    relay.signal("-HUP");
+    shows("skipped-names", 0);
 }

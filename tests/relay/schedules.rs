@@ -6,7 +6,7 @@ use outboxd_test_support::receiver::Receiver;
 use outboxd_test_support::wait_for;
 use serde_json::{Value, json};
 
-use crate::health::get;
+use crate::health::{get, wait_until};
 use crate::page::{block, execute};
 use crate::stage::{PATIENCE, Stage, on_every_database};
 
@@ -138,4 +138,23 @@ fn without_the_schedules_table_other_messages_are_still_delivered() {
     relay.wait_for_log("publishing scheduled messages fails: ");
     assert!(relay.log().contains("run \"outboxd migrate\""), "{}", relay.log());
     assert!(stage.outboxd(&["doctor"]).stdout.contains("none can run"));
+}
+
+#[test]
+fn a_schedule_counts_as_stopped_while_its_ticks_are_rejected_or_the_clock_is_behind() {
+    let stage = Stage::sqlite();
+    write_manifest(&stage, "component = \"builtin:print\"\nschedule.cron = \"* * * * * *\"");
+    let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
+    let address = relay.admin();
+    let shows = |count: u8| {
+        wait_until(&address, "/metrics", &format!("outboxd_schedule_stopped{{schedule=\"report\"}} {count}"));
+    };
+    shows(0);
+
+    execute(&stage.database, "create trigger rejects before insert on outbox begin select raise(abort, 'no'); end");
+    shows(1);
+    execute(&stage.database, "drop trigger rejects");
+    shows(0);
+    execute(&stage.database, "update outbox_schedules set last_tick_ms = since_ms + 86400000");
+    shows(1);
 }

@@ -3,10 +3,11 @@
 //! There is no leader. Every relay computes the same ticks from the database's clock, and the store accepts each only
 //! once.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use metrics::gauge;
 use outboxd_base::handler::Handlers;
 use outboxd_base::outage::Outage;
 use outboxd_base::schedule::Schedule;
@@ -20,11 +21,43 @@ use tracing::{debug, info};
 const CLOCK_EVERY: Duration = Duration::from_secs(30);
 /// How often the plugins' schedules are compared with the known ones.
 const RELOAD_EVERY: Duration = Duration::from_secs(1);
+/// A schedule counts as stopped if the database's clock is this far behind its last tick. Milliseconds.
+const CLOCK_BEHIND_MS: i64 = 60_000;
 
 #[derive(Default)]
 pub struct Scheduler {
     /// By schedule name, the timetable that this relay registered, and when.
     registered: HashMap<String, (String, i64)>,
+    stopped: StoppedSchedules,
+}
+
+/// One part of the gauge of stopped schedules, which the schedulers of all outboxes add to. Dropping it takes that part
+/// back.
+#[derive(Default)]
+pub struct StoppedSchedules(Vec<String>);
+
+impl StoppedSchedules {
+    /// Replaces the stopped schedules. The others get a series too, which shows that this relay publishes them.
+    pub fn set(&mut self, schedules: &[Schedule], is_stopped: impl Fn(&Schedule) -> bool) {
+        let before = std::mem::take(&mut self.0);
+        for schedule in schedules {
+            let is_stopped = is_stopped(schedule);
+            add_stopped(&schedule.name, f64::from(u8::from(is_stopped)));
+            self.0.extend(is_stopped.then(|| schedule.name.clone()));
+        }
+        // This comes last, so that a scrape in between doesn't see a stopped schedule run.
+        before.iter().for_each(|name| add_stopped(name, -1.0));
+    }
+}
+
+impl Drop for StoppedSchedules {
+    fn drop(&mut self) {
+        self.set(&[], |_| false);
+    }
+}
+
+fn add_stopped(schedule: &str, count: f64) {
+    gauge!("outboxd_schedule_stopped", "schedule" => schedule.to_owned()).increment(count);
 }
 
 /// Passes the plugins' schedules on whenever they change, so that thousands of outboxes need not compare them.
@@ -93,6 +126,19 @@ impl Scheduler {
         store: &dyn OutboxAdmin,
         schedules: &[Schedule],
     ) -> Result<Duration, StoreError> {
+        let mut running = HashSet::new();
+        let wait = self.publish_each(store, schedules, &mut running).await;
+        self.stopped.set(schedules, |schedule| !running.contains(&schedule.name));
+        wait
+    }
+
+    /// Adds the names of the schedules that are up to date to `running`.
+    async fn publish_each(
+        &mut self,
+        store: &dyn OutboxAdmin,
+        schedules: &[Schedule],
+        running: &mut HashSet<String>,
+    ) -> Result<Duration, StoreError> {
         self.registered.retain(|name, _| schedules.iter().any(|schedule| schedule.name == *name));
         if schedules.is_empty() {
             return Ok(CLOCK_EVERY);
@@ -103,7 +149,12 @@ impl Scheduler {
             match self.publish_latest(store, schedule, &stored).await {
                 Err(error @ StoreError::Unavailable(_)) => return Err(error),
                 Err(error) => rejected = Some(StoreError::Refused(format!("schedule {:?}: {error}", schedule.name))),
-                Ok(()) => {}
+                Ok(()) => {
+                    let last_tick_ms = stored.get(&schedule.name).and_then(|row| row.last_tick_ms);
+                    if last_tick_ms.is_none_or(|tick_ms| tick_ms <= stored.now_ms + CLOCK_BEHIND_MS) {
+                        running.insert(schedule.name.clone());
+                    }
+                }
             }
         }
         let next = schedules.iter().filter_map(|schedule| schedule.timetable.next_after(stored.now_ms)).min();

@@ -3,6 +3,7 @@
 //!
 //! Nothing here waits for one outbox on behalf of another, and no outbox's error ends the process.
 
+mod discovery_gauge;
 mod member;
 mod once;
 mod shared;

@@ -132,7 +132,8 @@ pub fn log_unpublished(schedules: &[Schedule], sources: &[OutboxSource], logged:
     lines
 }
 
-fn unpublished(schedule: &Schedule, sources: &[OutboxSource]) -> Option<String> {
+/// Says why the configuration keeps a schedule from being published, if it does.
+pub fn unpublished(schedule: &Schedule, sources: &[OutboxSource]) -> Option<String> {
     let entry = |outbox: &str| sources.iter().find(|source| outbox.split('/').next() == Some(source.name()));
     let why = match schedule.outbox.as_deref() {
         Some(outbox) if matches!(entry(outbox), Some(OutboxSource::Citus(_))) => {

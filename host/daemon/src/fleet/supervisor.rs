@@ -3,13 +3,15 @@
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures::FutureExt as _;
 use outboxd_admin::Outboxes;
+use outboxd_base::schedule::Schedule;
 use outboxd_relay::delivery::Stopped;
 use outboxd_relay::maintenance::purge::Retention;
-use outboxd_relay::scheduler;
+use outboxd_relay::scheduler::{self, StoppedSchedules};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -17,13 +19,16 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use tracing::{Instrument as _, error, warn};
 
+use super::discovery_gauge::DiscoveryGauge;
 use super::member::Members;
-use super::shared::{Shared, log_unpublished, span, worse};
+use super::shared::{Shared, log_unpublished, span, unpublished, worse};
 use crate::admin_server::AdminSources;
 use crate::delivery::Delivery;
-use crate::discovery::Watcher;
 use crate::tasks::Tasks;
 use outboxd_config::{Config, OutboxConfig, OutboxSource};
+
+/// How often the schedules are compared with the outboxes that have been discovered.
+const SCHEDULES_EVERY: Duration = Duration::from_secs(2);
 
 pub struct Supervisor {
     members: Members,
@@ -72,21 +77,28 @@ impl Supervisor {
     pub async fn run(self: Arc<Self>) -> Stopped {
         self.members.shared.protect_all().await;
         let (mut sources, mut schedules) = (self.sources.subscribe(), self.members.schedules.clone());
-        let (mut entries, mut logged) = (HashMap::new(), Vec::new());
+        let (mut entries, mut logged, mut stopped) = (HashMap::new(), Vec::new(), StoppedSchedules::default());
         loop {
             let current = sources.borrow_and_update().clone();
             self.apply(&current, &mut entries);
             let loaded = schedules.borrow_and_update().clone();
             logged = log_unpublished(&loaded, &current, &logged);
+            stopped
+                .set(&loaded, |schedule| unpublished(schedule, &current).is_some() || !self.has_outbox_for(schedule));
             tokio::select! {
                 () = self.members.shutdown.cancelled() => break,
                 Ok(()) = sources.changed() => {}
                 Ok(()) = schedules.changed() => {}
+                () = sleep(SCHEDULES_EVERY), if !loaded.is_empty() => {}
             }
         }
         self.running.close();
         self.running.wait().await;
         *self.stopped.lock()
+    }
+
+    fn has_outbox_for(&self, schedule: &Schedule) -> bool {
+        self.members.names.lock().iter().any(|name| schedule.names(name))
     }
 
     /// Starts the entries that are not in `entries`. Dropping an entry's guard stops its outboxes.
@@ -95,21 +107,27 @@ impl Supervisor {
         for source in sources {
             entries.entry(source.name().to_owned()).or_insert_with(|| {
                 let stop = self.members.shutdown.child_token();
-                match self.members.shared.watcher(source) {
-                    Ok(watcher) => drop(self.running.spawn(self.clone().follow(source.clone(), watcher, stop.clone()))),
-                    Err(error) => warn!("outboxes.{} is not served: {error:#}", source.name()),
-                }
+                self.running.spawn(self.clone().follow(source.clone(), stop.clone()));
                 stop.drop_guard()
             });
         }
     }
 
     /// Keeps the outboxes of one entry running until `stop`.
-    async fn follow(self: Arc<Self>, source: OutboxSource, mut watcher: Watcher, stop: CancellationToken) {
-        let (entry, mut outboxes) = (source.name(), HashMap::new());
+    async fn follow(self: Arc<Self>, source: OutboxSource, stop: CancellationToken) {
+        let (entry, gauge, mut outboxes) = (source.name(), DiscoveryGauge::of(&source), HashMap::new());
+        let mut watcher = match self.members.shared.watcher(&source) {
+            Ok(watcher) => watcher,
+            Err(error) => {
+                warn!("outboxes.{entry} is not served: {error:#}");
+                gauge.show_failure();
+                return stop.cancelled().await;
+            }
+        };
         while stop.run_until_cancelled(self.members.shared.protect(&source)).await.is_some() {
             let Some(changes) = stop.run_until_cancelled(watcher.refresh()).await else { break };
             self.members.outboxes.set_problems(entry, watcher.problems().to_vec());
+            gauge.show(&watcher);
             for name in changes.removed {
                 outboxes.remove(&name);
             }

@@ -92,7 +92,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, topic: orders }
             exp_annotations:
-              summary: "topic orders is parked because its plugin keeps failing; see: outboxd plugin list"
+              summary: "topic orders is parked because its plugin keeps failing; new messages are still tried; see: outboxd plugin list"
               page: "https://outboxd.example/#plugins"
       - alertname: OutboxdTopicUnrouted
         eval_time: 9m
@@ -139,3 +139,102 @@ tests:
             exp_annotations:
               summary: "a transaction has blocked vacuum for 16m 0s, which slows delivery; see: outboxd doctor"
               page: "https://outboxd.example/"
+  - interval: 1m
+    external_labels: { outbox_page: "https://outboxd.example" }
+    input_series:
+      - { series: 'outboxd_discovery_problem{entry="tenants", kind="failed", instance="a"}', values: '1x20' }
+      - { series: 'outboxd_discovery_problem{entry="shop", kind="skipped-shards", instance="a"}', values: '1x20' }
+      - { series: 'outboxd_discovery_problem{entry="trials", kind="failed", instance="a"}', values: '0x5 1x3 0x12' }
+      - { series: 'outboxd_discovery_problem{entry="trials", kind="skipped-names", instance="a"}', values: '1x20' }
+      - { series: 'outboxd_oldest_waiting_seconds{topic="orders", cause="failure", instance="a"}', values: '0+60x40' }
+      - { series: 'outboxd_oldest_waiting_seconds{topic="orders", cause="key", instance="a"}', values: '5x40' }
+      - { series: 'outboxd_oldest_waiting_seconds{topic="hooks/@endpoints", cause="failure", instance="a"}', values: '0+60x40' }
+      - { series: 'outboxd_schedule_stopped{schedule="report", instance="a"}', values: '1x20' }
+      # Relay b serves this schedule's outbox.
+      - { series: 'outboxd_schedule_stopped{schedule="eu", instance="a"}', values: '1x20' }
+      - { series: 'outboxd_schedule_stopped{schedule="eu", instance="b"}', values: '0x20' }
+      - { series: 'outboxd_locked_results{instance="a"}', values: '3x20' }
+      - { series: 'outboxd_locked_results{instance="b"}', values: '0x5 1 0x14' }
+    alert_rule_test:
+      - alertname: OutboxdDiscoveryFailing
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: page, entry: tenants, kind: failed }
+            exp_annotations:
+              summary: "some outboxes of tenants may not be served (discovery: failed); see: outboxd doctor"
+              page: "https://outboxd.example/"
+          - exp_labels: { severity: page, entry: shop, kind: skipped-shards }
+            exp_annotations:
+              summary: "some outboxes of shop may not be served (discovery: skipped-shards); see: outboxd doctor"
+              page: "https://outboxd.example/"
+      - alertname: OutboxdNamesSkipped
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: ticket, entry: trials }
+            exp_annotations:
+              summary: "the discovery query of trials returns rows that are skipped; see: outboxd doctor"
+              page: "https://outboxd.example/"
+      - alertname: OutboxdMessagesWaiting
+        eval_time: 35m
+        exp_alerts: []
+      - alertname: OutboxdMessagesWaiting
+        eval_time: 36m
+        exp_alerts:
+          - exp_labels: { severity: ticket, topic: orders, cause: failure }
+            exp_annotations:
+              summary: "a message of topic orders has waited 36m 0s (cause: failure); its page says for what"
+              page: "https://outboxd.example/messages?state=pending,held&topic=orders"
+      - alertname: OutboxdScheduleStopped
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: ticket, schedule: report }
+            exp_annotations:
+              summary: "schedule report has stopped; see the relay's log and: outboxd doctor"
+              page: "https://outboxd.example/"
+      - alertname: OutboxdResultsLocked
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: a }
+            exp_annotations:
+              summary: "3 results of relay a wait for a row lock; look for a transaction that was left open"
+              page: "https://outboxd.example/"
+  - interval: 1m
+    external_labels: { outbox_page: "https://outboxd.example" }
+    input_series:
+      # A quiet night with 20 broken endpoints; then 6 more fail while others work; then none works.
+      - { series: 'outboxd_endpoints{state="healthy", instance="a"}', values: '500x70' }
+      - { series: 'outboxd_endpoints{state="failing", instance="a"}', values: '20x70' }
+      - { series: 'outboxd_endpoints{state="newly-failing", instance="a"}', values: '1x20 6x50' }
+      - { series: 'outboxd_settled_total{topic="hooks/@endpoints", result="delivered", instance="a"}', values: '0x19 10+10x20 210x30' }
+    alert_rule_test:
+      - alertname: OutboxdEndpointsFailing
+        eval_time: 19m
+        exp_alerts: []
+      - alertname: OutboxdEndpointsFailing
+        eval_time: 40m
+        exp_alerts: []
+      - alertname: OutboxdEndpointsFailing
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations:
+              summary: "every customer endpoint that gets messages is failing; check the relays' network, DNS and proxy"
+              page: "https://outboxd.example/endpoints"
+  - interval: 1m
+    external_labels: { outbox_page: "https://outboxd.example" }
+    input_series:
+      # One of two endpoints fails, and then the other.
+      - { series: 'outboxd_endpoints{state="healthy", instance="a"}', values: '1x20 0x20' }
+      - { series: 'outboxd_endpoints{state="failing", instance="a"}', values: '1x40' }
+      - { series: 'outboxd_endpoints{state="newly-failing", instance="a"}', values: '0x20 1x20' }
+    alert_rule_test:
+      - alertname: OutboxdEndpointsFailing
+        eval_time: 20m
+        exp_alerts: []
+      - alertname: OutboxdEndpointsFailing
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: { severity: page }
+            exp_annotations:
+              summary: "every customer endpoint that gets messages is failing; check the relays' network, DNS and proxy"
+              page: "https://outboxd.example/endpoints"

@@ -17,6 +17,20 @@ groups:
         annotations:
           summary: "outbox {{ $labels.outbox }} is unreachable or not migrated; see: outboxd doctor"
           page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
+      - alert: OutboxdDiscoveryFailing
+        expr: max by (entry, kind) (outboxd_discovery_problem{kind!="skipped-names"}) > 0
+        for: 10m
+        labels: { severity: page }
+        annotations:
+          summary: "some outboxes of {{ $labels.entry }} may not be served (discovery: {{ $labels.kind }}); see: outboxd doctor"
+          page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
+      - alert: OutboxdNamesSkipped
+        expr: max by (entry) (outboxd_discovery_problem{kind="skipped-names"}) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "the discovery query of {{ $labels.entry }} returns rows that are skipped; see: outboxd doctor"
+          page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
       - alert: OutboxdMessagesLate
         expr: max by (topic) (outboxd_oldest_due_seconds) > 300
         for: 5m
@@ -24,6 +38,36 @@ groups:
         annotations:
           summary: "the oldest due message of topic {{ $labels.topic }} has waited {{ $value | humanizeDuration }}"
           page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/messages?state=pending&topic={{ urlquery $labels.topic }}'
+      - alert: OutboxdMessagesWaiting
+        # Some customers' endpoints are always failing. OutboxdEndpointsFailing covers all of them failing.
+        expr: max by (topic, cause) (outboxd_oldest_waiting_seconds{topic!~".*/@endpoints"}) > 1800
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "a message of topic {{ $labels.topic }} has waited {{ $value | humanizeDuration }} (cause: {{ $labels.cause }}); its page says for what"
+          page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/messages?state=pending,held&topic={{ urlquery $labels.topic }}'
+      - alert: OutboxdEndpointsFailing
+        # Five endpoints have started to fail, or all of at least two are failing, and no endpoint accepts a message.
+        expr: >-
+          (
+            sum(max by (outbox) (outboxd_endpoints{state="newly-failing"})) >= 5
+            or
+            sum(max by (outbox, state) (outboxd_endpoints)) >= 2 and sum(outboxd_endpoints{state="healthy"}) == 0
+          )
+          unless sum(increase(outboxd_settled_total{result="delivered",topic=~".*/@endpoints"}[5m])) > 0
+        for: 10m
+        labels: { severity: page }
+        annotations:
+          summary: "every customer endpoint that gets messages is failing; check the relays' network, DNS and proxy"
+          page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/endpoints'
+      - alert: OutboxdScheduleStopped
+        # It is enough that one relay publishes the ticks.
+        expr: min by (schedule) (outboxd_schedule_stopped) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "schedule {{ $labels.schedule }} has stopped; see the relay's log and: outboxd doctor"
+          page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
       - alert: OutboxdDeadLetters
         # A topic's counter first appears with the value 1, which increase() misses, so also alert on new series.
         # The other counters in this file exist from startup. A customer endpoint that is down needs no ticket.
@@ -40,7 +84,7 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "topic {{ $labels.topic }} is parked because its plugin keeps failing; see: outboxd plugin list"
+          summary: "topic {{ $labels.topic }} is parked because its plugin keeps failing; new messages are still tried; see: outboxd plugin list"
           page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/#plugins'
       - alert: OutboxdTopicUnrouted
         expr: min by (outbox, topic) (outboxd_unrouted_messages) > 0
@@ -67,6 +111,13 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "relay {{ $labels.instance }} could not confirm that results were saved; the database was slow or unavailable"
+          page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
+      - alert: OutboxdResultsLocked
+        expr: max by (instance) (outboxd_locked_results) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} results of relay {{ $labels.instance }} wait for a row lock; look for a transaction that was left open"
           page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
       - alert: OutboxdListenerLost
         expr: min by (instance) (outboxd_listener_up) == 0

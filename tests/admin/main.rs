@@ -17,4 +17,5 @@ mod router;
 mod same_selection;
 mod search;
 mod selection;
+mod waits;
 mod xss;

@@ -127,7 +127,7 @@ fn a_handler_that_saves_a_checkpoint_is_parked_and_uses_no_attempt() {
     stage.publish_lines("rows", &vec![json!({ "do": "save" }).to_string(); 50]);
     let relay = stage.relay();
 
-    relay.wait_for_log("are parked and use no attempts: a batch call cannot save a checkpoint");
+    relay.wait_for_log("failures that sent nothing use no attempts: a batch call cannot save a checkpoint");
 
     assert!(relay.terminate().0.success());
     assert_eq!((listed(&stage, "pending").len(), receiver.count()), (50, 0));
@@ -160,6 +160,21 @@ fn no_message_of_a_batch_can_put_a_secret_into_a_url() {
     assert!(dead["last_error"].to_string().contains("may not ask for a secret"), "{dead:#}");
     assert_delivered_at_first_attempt(&stage, 3);
     assert!(receiver.received().iter().all(|request| request.path == "/rows"));
+}
+
+#[test]
+fn a_new_message_shares_no_batch_with_a_retry() {
+    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    receiver.script([Answer::status(500)]);
+    install(&stage, &receiver, "batch = { count = 10, wait = \"2s\" }\nretry.base = \"1ms\"");
+    let first = publish(&stage, 1, &[]);
+    let _relay = stage.relay();
+    assert!(wait_for(PATIENCE, || stage.show(&first[0])["attempts"] == 2));
+
+    publish(&stage, 1, &[]);
+
+    stage.wait_until_delivered(2);
+    assert_eq!(sizes(&receiver), [1, 1, 1]);
 }
 
 #[test]

@@ -242,5 +242,5 @@ fn a_snapshot_keeps_no_random_state_and_maps_its_stack_traces() {
 
     let [first, second] = results.each_ref().map(|result| result.split_whitespace().collect::<Vec<_>>());
     assert!(first[2] != second[2] && first[3] != second[3], "{results:?}");
-    assert_eq!(first[4..8], ["at", "handle", "(src/orders.ts:7)", "called"], "{results:?}");
+    assert_eq!(first[4..7], ["at", "handle", "(src/orders.ts:7)"], "{results:?}");
 }

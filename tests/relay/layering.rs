@@ -40,7 +40,7 @@ fn absent(folder: &str, word: &str, except: &[&str]) {
 fn the_core_does_no_io_waits_for_nothing_and_draws_nothing() {
     for word in ["async ", "tokio", "std::fs", "std::net", "SystemTime", "Instant::now", "sqlx", "rand::"] {
         // A test may read a clock to have a moment to start from.
-        absent("host/core/src", word, if word == "Instant::now" { &["health.rs"] } else { &[] });
+        absent("host/core/src", word, if word == "Instant::now" { &["failure/mod.rs"] } else { &[] });
     }
 }
 

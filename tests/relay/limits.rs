@@ -13,7 +13,7 @@ use crate::stage::{PATIENCE, Stage, on_every_database};
 
 on_every_database! {
     a_key_whose_target_asks_for_rest_gets_it_though_its_plugin_says_nothing,
-    a_key_whose_target_fails_five_times_in_a_row_rests_until_one_call_succeeds,
+    a_key_whose_target_gives_no_response_five_times_in_a_row_rests_until_one_call_succeeds,
     no_more_calls_of_a_key_than_its_limit_are_under_way,
     calls_of_a_key_are_spaced,
     once_ends_no_sooner_where_calls_are_hardly_spaced,
@@ -26,6 +26,9 @@ on_every_database! {
     a_key_rests_whose_target_keeps_calls_until_their_deadline,
     the_webhook_plugin_asks_for_rest_where_its_target_does_and_leaves_failures_to_the_host,
 }
+
+/// After this interim status, the receiver closes the connection without a response.
+const NO_RESPONSE: u16 = 101;
 
 fn install(stage: &Stage, more: &str) {
     let grants = "[grants]\nhosts = [\"http://127.0.0.1:*\"]\nprivate_networks = [\"127.0.0.0/8\"]\n";
@@ -90,9 +93,9 @@ fn a_key_whose_target_asks_for_rest_gets_it_though_its_plugin_says_nothing(stage
     drop(relay);
 }
 
-fn a_key_whose_target_fails_five_times_in_a_row_rests_until_one_call_succeeds(stage: Stage) {
+fn a_key_whose_target_gives_no_response_five_times_in_a_row_rests_until_one_call_succeeds(stage: Stage) {
     let receiver = Receiver::start();
-    receiver.answer(|_| Answer::status(500));
+    receiver.answer(|_| Answer::status(NO_RESPONSE));
     install(&stage, "[limits]\nper_key = 1\n[retry]\nbase = \"1h\"\nmax = \"1h\"\n");
     let order = json!({ "do": "http", "url": receiver.url("/") });
     let published: Vec<String> = (0..9).map(|_| publish(&stage, "a", &order)).collect();
@@ -291,7 +294,7 @@ fn a_key_rests_whose_target_keeps_calls_until_their_deadline(stage: Stage) {
 
 fn the_webhook_plugin_asks_for_rest_where_its_target_does_and_leaves_failures_to_the_host(stage: Stage) {
     let receiver = Receiver::start();
-    receiver.answer(|request| Answer::status(if request.path == "/busy" { 429 } else { 502 }));
+    receiver.answer(|request| Answer::status(if request.path == "/busy" { 429 } else { NO_RESPONSE }));
     let manifest = format!(
         "topics = [\"orders\"]\n[grants]\nhosts = [\"http://127.0.0.1:*\"]\nprivate_networks = [\"127.0.0.0/8\"]\n\
          [limits]\nper_key = 1\n[retry]\nbase = \"1h\"\nmax = \"1h\"\n[settings]\nurl = \"{}\"\n",

@@ -18,6 +18,7 @@ mod edges;
 mod endpoints;
 mod engine;
 mod error_sources;
+mod failures;
 mod fairness;
 mod first_minutes;
 mod fleet;

@@ -165,7 +165,7 @@ fn a_wrong_setting_or_an_ungranted_secret_costs_no_message() {
 }
 
 #[test]
-fn wrong_settings_spend_no_attempt_and_the_log_says_what_is_wrong() {
+fn wrong_settings_dead_letter_nothing_and_the_log_says_what_is_wrong() {
     let receiver = Receiver::start();
     let stage = Stage::sqlite();
     let settings = |key: &str| {
@@ -179,11 +179,11 @@ fn wrong_settings_spend_no_attempt_and_the_log_says_what_is_wrong() {
     let id = stage.publish("orders", "{}");
     let relay = stage.relay();
 
-    relay.wait_for_log("keeps failing; its topics are parked and use no attempts: unknown setting \"ulr\"");
+    relay.wait_for_log("failures that sent nothing use no attempts: unknown setting \"ulr\"");
     let told = || stage.show(&id)["last_error"].as_str().is_some_and(|error| error.contains("unknown setting"));
     assert!(wait_for(PATIENCE, told), "{:#}", stage.show(&id));
 
     stage.install("webhook", &guests::plugin("webhook"), &settings("url"));
     let message = stage.wait_until(&id, "delivered");
-    assert_eq!(message["attempts"], 1, "{message:#}");
+    assert_eq!(message["attempts"], 3, "its last attempt was kept for the fix: {message:#}");
 }

@@ -24,14 +24,14 @@ async fn returning_is_success() {
 }
 
 #[tokio::test]
-async fn a_cancel_stays_a_cancel_and_a_lonely_retry_of_an_unproved_version_is_a_fault() {
+async fn a_cancel_stays_a_cancel_and_an_unproven_versions_retry_before_any_request_is_never_final() {
     let text = |answer: &str| {
         format!(
             "(data (i32.const 1024) \"target is busy\") (func $main (result i32) (call ${answer} (i32.const 1024) (i32.const 14)))"
         )
     };
 
-    let (retry, _) = run(&text("retry"), "").await;
+    let (retry, _) = run(&text("retry"), "retry.max_attempts = 1").await;
     let (cancel, _) = run(&text("cancel"), "").await;
 
     // `relay::outcomes` tries a retry of a version that has worked.

@@ -38,8 +38,8 @@ async fn a_destination_of_the_plugins_own_is_refused_at_the_plugins_cost() {
 
 #[tokio::test]
 async fn a_header_that_a_message_spoiled_parks_nobody() {
-    let headers = [("x-note", "two\nlines")];
-    let plugin = load(&sends_with("POST", "https://hooks.example.com", &headers, "", TELL), GRANT).await.unwrap();
+    let (headers, manifest) = ([("x-note", "two\nlines")], format!("retry.max_attempts = 1\n{GRANT}"));
+    let plugin = load(&sends_with("POST", "https://hooks.example.com", &headers, "", TELL), &manifest).await.unwrap();
 
     let spoiled = outcome(&plugin, r#"{"note": "two\nlines"}"#).await;
     let by_itself = outcome(&plugin, "{}").await;

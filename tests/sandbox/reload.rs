@@ -102,7 +102,7 @@ async fn a_plugin_that_fails_by_itself_is_parked_and_a_good_file_resumes_it_at_o
     let outcome = deliver(&host, "orders").await.unwrap();
     assert_eq!(word(&outcome), "trap");
     assert_eq!(entry(&host, "orders").state, "parked");
-    assert!(matches!(host.handlers().route("orders").unwrap().admission, Admission::Parked { .. }));
+    assert_eq!(host.handlers().route("orders").unwrap().admission, Admission::Trial);
 
     std::fs::write(&file, build(OK)).unwrap();
     host.scan_once().await;

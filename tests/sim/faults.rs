@@ -6,8 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outboxd_core::failure::{Past, Pick, Position, Sleeper};
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, Settlement};
-use outboxd_store::{Claimed, Due, MemoryStore, OutboxStore, StoreError, Wake};
+use outboxd_store::{
+    ClaimTerms, Claimed, Due, MemoryStore, Note, Notes, OutboxRetries, OutboxStore, SleeperPage, StoreError, Wake,
+};
 use tokio::time::{Instant, sleep};
 
 use crate::ledger::Ledger;
@@ -197,16 +200,22 @@ impl FaultyStore {
         }
     }
 
-    async fn write(&self, settlements: &[Settlement], statement: Statement) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn write(
+        &self,
+        settlements: &[Settlement],
+        notes: &Notes,
+        statement: Statement,
+    ) -> Result<Vec<LeaseStatus>, StoreError> {
         let answer = self.travel(What::Write).await.inspect_err(|_| {
             self.ledger.note(|seen| seen.unknown_not_landed += 1);
         })?;
         let statuses = match statement {
-            Statement::Settle => self.inner.settle(settlements).await?,
-            Statement::Release => self.inner.release(settlements).await?,
+            Statement::Settle => self.inner.settle_with(settlements, notes).await?,
+            Statement::Release => self.inner.release_with(settlements, notes).await?,
         };
         for (settlement, status) in settlements.iter().zip(&statuses) {
-            self.ledger.settled(settlement, *status);
+            let wait = if let Some(Note::Wait(wait)) = notes.get(&settlement.id) { Some(*wait) } else { None };
+            self.ledger.settled(settlement, wait, *status);
         }
         if answer == Answer::Lost {
             self.ledger.note(|seen| seen.unknown_landed += 1);
@@ -237,20 +246,7 @@ impl OutboxStore for FaultyStore {
     }
 
     async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
-        self.link.in_claim.store(true, Ordering::Relaxed);
-        let answer = self.travel(What::Read).await?;
-        let claimed = self.inner.claim(lanes, lease, lapses_max).await?;
-        let claims = &claimed.claims;
-        for lane in lanes {
-            let count = claims.iter().filter(|claim| claim.message.topic == lane.topic).count();
-            assert!(count <= lane.slots as usize, "{count} claims in a lane of {}", lane.slots);
-        }
-        let ahead = claims.len() > lanes.len() * CONCURRENCY;
-        self.ledger.note(|seen| seen.claimed_ahead += u64::from(ahead));
-        self.ledger.claimed(claims, lease, &self.link, answer == Answer::Arrives);
-        let claimed = self.answer(answer, claimed).await;
-        self.link.in_claim.store(false, Ordering::Relaxed);
-        claimed
+        Ok(self.claim_with(lanes, ClaimTerms { lease, lapses_max, pick: Pick::OLDEST }).await?.0)
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -265,11 +261,11 @@ impl OutboxStore for FaultyStore {
     }
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.write(settlements, Statement::Settle).await
+        self.settle_with(settlements, &Notes::new()).await
     }
 
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.write(released, Statement::Release).await
+        self.release_with(released, &Notes::new()).await
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
@@ -286,6 +282,10 @@ impl OutboxStore for FaultyStore {
         self.answer(answer, saved).await
     }
 
+    fn retries(&self) -> Option<&dyn OutboxRetries> {
+        Some(self)
+    }
+
     async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
         self.inner.missing_insert().await
     }
@@ -294,5 +294,50 @@ impl OutboxStore for FaultyStore {
         let wake = self.inner.wait_for_work(at_most).await;
         self.link.alive().await;
         wake
+    }
+}
+
+#[async_trait]
+impl OutboxRetries for FaultyStore {
+    async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
+        self.link.in_claim.store(true, Ordering::Relaxed);
+        let answer = self.travel(What::Read).await?;
+        let claimed = self.inner.claim_with(lanes, terms).await?;
+        let claims = &claimed.0.claims;
+        for lane in lanes {
+            let count = claims.iter().filter(|claim| claim.message.topic == lane.topic).count();
+            assert!(count <= lane.slots as usize, "{count} claims in a lane of {}", lane.slots);
+        }
+        let ahead = claims.len() > lanes.len() * CONCURRENCY;
+        self.ledger.note(|seen| seen.claimed_ahead += u64::from(ahead));
+        self.ledger.claimed(claims, terms.lease, &self.link, answer == Answer::Arrives);
+        let claimed = self.answer(answer, claimed).await;
+        self.link.in_claim.store(false, Ordering::Relaxed);
+        claimed
+    }
+
+    async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        self.write(settlements, notes, Statement::Settle).await
+    }
+
+    async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        self.write(released, notes, Statement::Release).await
+    }
+
+    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
+        let answer = self.travel(What::Read).await?;
+        self.answer(answer, self.inner.live_topics().await?).await
+    }
+
+    async fn sleepers(&self, page: SleeperPage<'_>) -> Result<Vec<Sleeper>, StoreError> {
+        let answer = self.travel(What::Read).await?;
+        self.answer(answer, self.inner.sleepers(page).await?).await
+    }
+
+    async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError> {
+        let answer = self.travel(What::Read).await?;
+        let woken = self.inner.wake(topic, messages).await?;
+        self.ledger.note(|seen| seen.woken += woken);
+        self.answer(answer, woken).await
     }
 }

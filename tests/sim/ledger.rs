@@ -5,6 +5,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use outboxd_core::failure::Wait;
 use outboxd_core::{
     Claim, Held, KEY_FAILURES_MAX, LeaseId, LeaseStatus, MessageId, Order, Outcome, Reason, RestCause, Settlement,
     Transition,
@@ -181,7 +182,7 @@ impl Ledger {
     }
 
     /// A settle or release took effect.
-    pub fn settled(&self, settlement: &Settlement, status: LeaseStatus) {
+    pub fn settled(&self, settlement: &Settlement, wait: Option<Wait>, status: LeaseStatus) {
         self.step(settlement.transition.result(), settlement.id);
         let mut inner = self.inner();
         let Inner { answers, messages, seen, given_back, rests, .. } = &mut *inner;
@@ -200,7 +201,14 @@ impl Ledger {
         };
         let until = lease.until;
         let earlier = lease.earlier.iter().filter_map(|lease| answers.get(lease));
-        assert_follows(answer.as_ref(), earlier, settlement, entry.attempts, self.max_attempts);
+        assert_follows(
+            answer.as_ref(),
+            earlier,
+            settlement,
+            wait.unwrap_or_default(),
+            entry.attempts,
+            self.max_attempts,
+        );
         let key = entry.key.clone();
         match &settlement.transition {
             Transition::Delivered => entry.finished = Some("delivered"),
@@ -223,7 +231,10 @@ impl Ledger {
         let is_told = !matches!(settlement.transition, Transition::Released { .. });
         if let Some(key) = key.filter(|_| is_told && !settlement.rest.time.is_zero()) {
             let until = rests.entry(key).or_insert(now);
-            *until = (now + settlement.rest.time).max(*until);
+            // A recovery may wake an ordered key's head, which is its probe.
+            let is_probed =
+                matches!(settlement.order, Order::ByKey { .. }) && settlement.rest.cause == Some(RestCause::Failures);
+            *until = (now + if is_probed { Duration::ZERO } else { settlement.rest.time }).max(*until);
             match settlement.rest.cause {
                 Some(RestCause::Plugin) => seen.rests += 1,
                 Some(RestCause::RetryAfter) => seen.rests_asked_for += 1,

@@ -1,12 +1,12 @@
 //! Plugins that answer by the dice, with the real health rules around them.
 
-use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route};
+use outboxd_core::failure::{Contacts, Fault, Past};
 use outboxd_core::{Admission, Blame, Claim, Health, MessageId, OnDead, Order, Outcome, Reason, RetryPolicy, Target};
 use tokio::time::{Instant, sleep};
 
@@ -79,32 +79,12 @@ struct FakePlugin {
     folder: Folder,
     link: Arc<Link>,
     health: Mutex<Health>,
-    evidence: Mutex<Evidence>,
-}
-
-/// The evidence against a plugin, kept a second time to check its health.
-#[derive(Default)]
-struct Evidence {
-    succeeded: bool,
-    faulty: HashSet<MessageId>,
-}
-
-impl Evidence {
-    fn succeeded(&mut self) {
-        *self = Evidence { succeeded: true, faulty: HashSet::new() };
-    }
 }
 
 impl Plugins {
     pub fn new(folder: Folder, link: Arc<Link>) -> Self {
         let plugins = ["shop", "mail", PACED, "broken", "block", "skip", "limit"].map(|name| {
-            let plugin = FakePlugin {
-                name,
-                folder: folder.clone(),
-                link: link.clone(),
-                health: Mutex::default(),
-                evidence: Mutex::default(),
-            };
+            let plugin = FakePlugin { name, folder: folder.clone(), link: link.clone(), health: Mutex::default() };
             (name, Arc::new(plugin))
         });
         Plugins { folder, link, plugins: plugins.into() }
@@ -142,6 +122,16 @@ impl Handlers for Plugins {
 #[async_trait]
 impl Handler for FakePlugin {
     async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
+        self.attempt(claim, &Past::default(), call).await.0
+    }
+
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, Contacts) {
+        (self.call(claim, past, call).await, Contacts::default())
+    }
+}
+
+impl FakePlugin {
+    async fn call(&self, claim: &Claim, past: &Past, call: CallControl) -> Handled {
         self.link.alive().await;
         self.folder.ledger.called(claim, &self.link);
         if self.folder.killers.lock().expect("not poisoned").contains(&claim.message.id) {
@@ -156,11 +146,9 @@ impl Handler for FakePlugin {
             let (reason, error) = (Reason::Interrupted, "stopped".into());
             return self.answer(claim, Outcome::Fault { reason, error, blame: Blame::Host });
         }
-        self.answer(claim, self.outcome(claim))
+        self.answer(claim, self.outcome(claim, past))
     }
-}
 
-impl FakePlugin {
     fn answer(&self, claim: &Claim, outcome: Outcome) -> Handled {
         self.folder.ledger.answered(claim, &outcome, &self.link);
         let pause_key = self.folder.dice.chance(0.05).then(|| self.folder.dice.millis(0..3000));
@@ -173,16 +161,16 @@ impl FakePlugin {
         Handled { pause_key, target, ..Handled::new(outcome) }
     }
 
-    fn outcome(&self, claim: &Claim) -> Outcome {
+    fn outcome(&self, claim: &Claim, past: &Past) -> Outcome {
         if self.folder.stubborn.load(Ordering::Relaxed) && is_stubborn(claim) {
-            return self.trap(claim);
+            return self.trap(claim, past);
         }
         if self.name == "broken" {
             if self.folder.breaks.load(Ordering::Relaxed) && self.folder.dice.chance(0.03) {
                 self.folder.broken.store(true, Ordering::Relaxed);
             }
             if self.folder.broken.load(Ordering::Relaxed) {
-                return self.trap(claim);
+                return self.trap(claim, past);
             }
         }
         let error = || "the dice said so".to_owned();
@@ -194,7 +182,6 @@ impl FakePlugin {
                 let mut health = self.health.lock().expect("not poisoned");
                 let was_parked = health.is_parked();
                 health.succeeded();
-                self.evidence.lock().expect("not poisoned").succeeded();
                 self.folder.ledger.note(|seen| seen.resumed += u64::from(was_parked));
                 Outcome::Success
             }
@@ -203,27 +190,19 @@ impl FakePlugin {
             93..94 => Outcome::Retry { error: error(), after: Some(Duration::from_secs(3600)) },
             94..97 => Outcome::Cancel { error: error() },
             97..98 => Outcome::Fault { reason: Reason::Deadline, error: error(), blame: Blame::Message },
-            _ => self.trap(claim),
+            _ => self.trap(claim, past),
         }
     }
 
-    /// Only a plugin that never succeeded, or fails on different messages, is to blame, and its faults spend no attempt.
-    fn check_blame(&self, claim: &Claim, blame: Blame, was_parked_now: bool) {
-        let mut evidence = self.evidence.lock().expect("not poisoned");
-        evidence.faulty.insert(claim.message.id);
-        let is_evident = !evidence.succeeded || evidence.faulty.len() >= 3;
-        assert!(is_evident || !was_parked_now, "one message parked a healthy plugin");
-        assert!(
-            !is_evident || blame == Blame::Plugin,
-            "an attempt was spent on a fault which the plugin was parked for"
-        );
-    }
-
-    fn trap(&self, claim: &Claim) -> Outcome {
+    fn trap(&self, claim: &Claim, past: &Past) -> Outcome {
         let mut health = self.health.lock().expect("not poisoned");
         let was_parked = health.is_parked();
-        let blame = health.faulted(claim.message.id, Instant::now().into_std());
-        self.check_blame(claim, blame, !was_parked && health.is_parked());
+        let fault = Fault { is_new_message: !past.is_retry, ..Fault::on(claim.message.id) };
+        let blame = health.record(fault, Instant::now().into_std());
+        assert!(
+            !health.is_parked() || blame == Blame::Plugin,
+            "an attempt was spent on a fault which the plugin was parked for"
+        );
         self.folder.ledger.note(|seen| seen.parked += u64::from(!was_parked && health.is_parked()));
         Outcome::Fault { reason: Reason::Trap, error: "unreachable".into(), blame }
     }

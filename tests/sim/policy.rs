@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use outboxd_core::failure::Wait;
 use outboxd_core::{Backoff, Blame, Outcome, Reason, RetryPolicy, Settlement, Transition};
 
 /// Half of each wait is drawn, so that a wait that is too short shows.
@@ -16,16 +17,20 @@ pub fn assert_follows<'a>(
     answer: Option<&'a Outcome>,
     earlier: impl Iterator<Item = &'a Outcome>,
     settlement: &Settlement,
+    wait: Wait,
     attempt: u32,
     max_attempts: u32,
 ) {
-    let does = earlier.map(Some).chain([answer]).any(|answer| follows(answer, settlement, attempt, max_attempts));
+    let does = earlier.map(Some).chain([answer]).any(|answer| follows(answer, settlement, wait, attempt, max_attempts));
     let transition = &settlement.transition;
     assert!(does, "attempt {attempt} of {max_attempts}: {transition:?} does not follow from {answer:?}");
 }
 
-fn follows(answer: Option<&Outcome>, settlement: &Settlement, attempt: u32, max_attempts: u32) -> bool {
+fn follows(answer: Option<&Outcome>, settlement: &Settlement, wait: Wait, attempt: u32, max_attempts: u32) -> bool {
     let (transition, rest) = (&settlement.transition, &settlement.rest.time);
+    // A message that was woken early makes up for it before its final attempt.
+    let lead = if attempt + 1 == max_attempts { POLICY.backoff.max } else { Duration::ZERO };
+    let longest = lead + if wait.is_slowed { full_wait(max_attempts - 1) } else { full_wait(attempt) };
     match (answer, transition) {
         (Some(Outcome::Success), transition) => *transition == Transition::Delivered,
         (_, Transition::Delivered) => false,
@@ -36,11 +41,12 @@ fn follows(answer: Option<&Outcome>, settlement: &Settlement, attempt: u32, max_
         (Some(Outcome::Retry { after: Some(asked), .. }), Transition::Pending { after, .. }) => {
             // A message that loses its turn is held while its key rests.
             let rests = if settlement.order.frees_key(transition) { &Duration::ZERO } else { rest };
-            attempt < max_attempts && *after == (*asked).min(POLICY.backoff.max).max(*rests)
+            let least = (*asked).min(POLICY.backoff.max).max(*rests);
+            attempt < max_attempts && (least..=least + lead).contains(after)
         }
         (Some(Outcome::Retry { .. } | Outcome::Fault { .. }), Transition::Pending { after, .. }) => {
             let least = full_wait(attempt).mul_f64(0.499);
-            attempt < max_attempts && *after >= least && (*after <= full_wait(attempt) || after == rest)
+            attempt < max_attempts && *after >= least && *after <= longest.max(*rest + lead)
         }
         (Some(Outcome::Retry { .. } | Outcome::Fault { .. }), Transition::Dead { .. }) => attempt >= max_attempts,
         // No plugin was called: refused, or given back.

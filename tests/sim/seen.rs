@@ -22,7 +22,6 @@ impl Seen {
     /// A message was given back before a plugin was called. The host's words say why.
     pub fn turned_away(&mut self, error: &str) {
         self.turned_away_by_slow_calls += u64::from(error.starts_with("the calls before it took long"));
-        self.turned_away_by_a_parked_plugin += u64::from(error.starts_with("its plugin was parked"));
         self.turned_away_by_a_stop += u64::from(error.starts_with("the relay stopped before its turn"));
     }
 }
@@ -44,14 +43,14 @@ seen! {
     duplicates,
     parked,
     resumed,
+    /// Retries that were made due early.
+    woken,
     interrupted,
     stopped_in_a_claim,
     /// Claims of more messages than their plugins run at once.
     claimed_ahead,
     /// Messages claimed ahead that went back since the calls before them took long.
     turned_away_by_slow_calls,
-    /// The same, since their plugin had been parked when their turn came.
-    turned_away_by_a_parked_plugin,
     /// The same, since the relay stopped.
     turned_away_by_a_stop,
     crashed,

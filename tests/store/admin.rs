@@ -1,9 +1,14 @@
 use std::time::Duration;
 
-use outboxd_core::{Attempt, LeaseStatus, MessageId, Reason, State, Transition};
-use outboxd_store::{Changed, Finished, MessageFilter, Selection, TopicStats};
+use outboxd_core::failure::Wait;
+use outboxd_core::{Attempt, LeaseStatus, MessageId, Reason, Rest, RestCause, Settlement, State, Transition};
+use outboxd_store::{
+    Changed, EndpointChange, Finished, KeyWait, MessageFilter, NewEndpoint, Note, Notes, Selection, TopicStats,
+    new_endpoint_secret,
+};
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, lane, on_every_store, retry, settlement};
+use crate::keys::BLOCK;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const ALL: Selection = Selection::Matching { topic: None, reason: None };
@@ -14,6 +19,9 @@ on_every_store! {
     a_message_is_shown_whole
     a_large_payload_is_not_shown
     stats_count_each_topic
+    a_failed_message_waits_since_its_first_attempt_and_anew_after_a_redrive
+    a_held_message_waits_since_it_became_due_for_the_head_and_the_pause_of_its_key
+    enabled_endpoints_are_counted_by_their_failures
     a_redrive_starts_a_dead_letter_anew
     a_redrive_takes_the_oldest_deaths_and_spreads_them
     deaths_of_one_batch_are_redriven_by_their_ids_whatever_their_reasons
@@ -397,4 +405,83 @@ async fn pause_and_resume_say_whether_they_changed_anything(store: TestStore) {
 
 async fn the_store_answers_a_ping(store: TestStore) {
     store.admin.ping().await.unwrap();
+}
+
+/// Lets time pass, also for the last attempt in the history of the only message.
+async fn age_with_history(store: &TestStore, id: MessageId, by: Duration) {
+    store.age(by).await;
+    if store.options.url != outboxd_store::StoreOptions::default().url {
+        let at_ms = store.show(id).await.history.pop().unwrap().at_ms;
+        let (text, json) = match store.options.url.starts_with("postgres") {
+            true => ("::text", "::jsonb"),
+            false => ("", ""),
+        };
+        let earlier = format!("replace(history{text}, '{at_ms}', '{}'){json}", at_ms - by.as_millis() as i64);
+        store.execute(&format!("update outbox set history = {earlier}")).await.unwrap();
+    }
+}
+
+/// The ages of the oldest failed and the oldest held message, in tens of minutes.
+async fn waits(store: &TestStore) -> Vec<[Option<u64>; 2]> {
+    let waits = store.admin.waits().await.unwrap();
+    assert!(waits.iter().all(|waits| waits.topic == TOPIC), "{waits:?}");
+    waits.iter().map(|waits| [waits.failed, waits.held].map(|age| Some((age? + MINUTE).as_secs() / 600))).collect()
+}
+
+async fn a_failed_message_waits_since_its_first_attempt_and_anew_after_a_redrive(store: TestStore) {
+    let id = store.publish_one(draft(TOPIC)).await;
+    store.age(600 * MINUTE).await;
+    assert!(waits(&store).await.is_empty());
+
+    for _ in 0..3 {
+        let notes = Notes::from([(id, Note::Wait(Wait { failing_ms: 600_000, ..Wait::default() }))]);
+        let failed = [settlement(&store.claim_one().await, retry(MINUTE))];
+        store.outbox.retries().unwrap().settle_with(&failed, &notes).await.unwrap();
+        assert_eq!(waits(&store).await, [[Some(1), None]], "it is not due");
+        age_with_history(&store, id, 10 * MINUTE).await;
+        let claim = store.claim_one().await;
+        assert_eq!(waits(&store).await, [[Some(2), None]], "an attempt does not end the wait");
+
+        store.settle_one(&claim, dead()).await;
+        assert!(waits(&store).await.is_empty());
+        store.admin.redrive(&ALL, 1, Duration::ZERO, Duration::ZERO).await.unwrap();
+        assert!(waits(&store).await.is_empty());
+    }
+}
+
+async fn a_held_message_waits_since_it_became_due_for_the_head_and_the_pause_of_its_key(store: TestStore) {
+    let published = store.publish_keyed(&["a"; 3]).await;
+    store.age(30 * MINUTE).await;
+    let claim = store.claim_by_key(3, BLOCK).await.remove(0);
+
+    assert_eq!(waits(&store).await, [[None, Some(3)]]);
+    let wait = store.admin.key_wait(TOPIC, "a").await.unwrap();
+    assert_eq!((wait.head, wait.pause), (Some(published[0]), None));
+    assert_eq!(store.admin.key_wait(TOPIC, "b").await.unwrap(), KeyWait::default());
+
+    let rest = Rest { time: 10 * MINUTE, cause: Some(RestCause::RetryAfter), failures: None };
+    store.outbox.settle(&[Settlement { rest, ..settlement(&claim, Transition::Delivered) }]).await.unwrap();
+    let (cause, left) = store.admin.key_wait(TOPIC, "a").await.unwrap().pause.expect("it is paused");
+    assert!(cause == "retry-after" && (5 * MINUTE..=10 * MINUTE).contains(&left), "{cause} {left:?}");
+}
+
+async fn enabled_endpoints_are_counted_by_their_failures(store: TestStore) {
+    let mut ids = Vec::new();
+    for _ in 0..4 {
+        let (url, topics, secret) = ("https://acme.example/".into(), vec!["*".into()], new_endpoint_secret());
+        let new = NewEndpoint { tenant: "acme".into(), url, topics, headers: Default::default(), secret };
+        ids.push(store.admin.add_endpoint(&new).await.unwrap());
+    }
+    for id in &ids[..2] {
+        let revision = store.admin.endpoint(id).await.unwrap().unwrap().revision;
+        store.admin.record_endpoint_failure(id, revision, "refused").await.unwrap();
+    }
+    store.admin.change_endpoint(&ids[0], &EndpointChange::Disable { reason: "test".into() }).await.unwrap();
+    let counts = async |within| {
+        let counts = store.admin.endpoint_counts(within).await.unwrap();
+        [counts.healthy, counts.newly_failing, counts.failing]
+    };
+
+    assert_eq!(counts(10 * MINUTE).await, [2, 1, 0]);
+    assert_eq!(counts(Duration::ZERO).await, [2, 0, 1]);
 }

@@ -81,6 +81,8 @@ mod replace;
 mod replay;
 /// Keys that rest.
 mod rests;
+/// First attempts, waits and dead-letter events.
+mod retries;
 /// The last ticks of schedules.
 mod schedules;
 /// Migrations, and the rows that the table refuses.

@@ -44,6 +44,7 @@ async fn populated() -> &'static TestStore {
 fn statement(text: &str) -> String {
     text.replace("{not_cancelled}", include_str!("../../host/store/src/postgres/sql/not_cancelled.sql"))
         .replace("{next_history}", include_str!("../../host/store/src/postgres/sql/next_history.sql"))
+        .replace("{is_first_attempt}", IS_FIRST_ATTEMPT)
         .replace("{table}", "shop.outbox")
         .replace("{headers_bytes_max}", &outboxd_core::HEADERS_BYTES_MAX.to_string())
         .replace("{table_literal}", "'shop.outbox'")
@@ -51,9 +52,12 @@ fn statement(text: &str) -> String {
         .replace("{keys}", "shop.outbox_keys")
 }
 
+/// Stands in for the store's condition, which no index serves either.
+pub const IS_FIRST_ATTEMPT: &str = "(attempts = 0 and reason is null)";
+pub const CLAIM_HEAD: &str = "claim (text[], bigint[], bigint, bigint, bigint, boolean)";
 pub const CLAIM: &str = include_str!("../../host/store/src/postgres/sql/claim.sql");
 const DUE_TOPICS: &str = include_str!("../../host/store/src/postgres/sql/due_topics.sql");
-pub const SETTLE_HEAD: &str = "settle (uuid[], uuid[], text[], bigint[], text[], text[], text[], boolean[], bigint[], text[], bigint[], boolean[])";
+pub const SETTLE_HEAD: &str = "settle (uuid[], uuid[], text[], bigint[], text[], text[], text[], boolean[], bigint[], text[], bigint[], boolean[], boolean[])";
 pub const SETTLE: &str = include_str!("../../host/store/src/postgres/sql/settle.sql");
 pub const RELEASE: &str = include_str!("../../host/store/src/postgres/sql/release.sql");
 pub const RENEW: &str = include_str!("../../host/store/src/postgres/sql/renew.sql");
@@ -120,12 +124,12 @@ impl Cost {
 async fn a_claim_reads_only_the_rows_that_it_takes() {
     let store = populated().await;
     let mut connection = store.postgres_connection().await;
-    prepare(&mut connection, "claim (text[], bigint[], bigint, bigint, bigint)", CLAIM).await;
+    prepare(&mut connection, CLAIM_HEAD, CLAIM).await;
 
     for cache in ["auto", "force_generic_plan", "force_custom_plan"] {
         set(&mut connection, "plan_cache_mode", cache).await;
         for execution in 1..=20 {
-            let claim = "execute claim ('{busy,nothing}', '{100,100}', 30000, 1048576, 4294967295)";
+            let claim = "execute claim ('{busy,nothing}', '{100,100}', 30000, 1048576, 4294967295, false)";
             let (cost, plan) = Cost::of(&mut connection, claim).await;
             // A claim reads each row once by the index of due messages, and once by id to update it; one more may be
             // read to see the end.
@@ -255,6 +259,7 @@ async fn no_planner_setting_makes_a_claim_take_too_many() {
                 .bind(30_000i64)
                 .bind(1i64 << 20)
                 .bind(i64::from(u32::MAX))
+                .bind(false)
                 .fetch_all(&mut *transaction)
                 .await
                 .unwrap();
@@ -296,7 +301,10 @@ async fn a_large_redrive_and_a_large_purge_go_in_small_steps() {
 pub async fn settles(connection: &mut PgConnection, rows: &str) -> BTreeMap<&'static str, String> {
     let mut executes = BTreeMap::new();
     for (statement, arguments) in [
-        ("settle", "ids, leases, states, waits, nothing, nothing, entries, frees, waits, nothing, waits, frees"),
+        (
+            "settle",
+            "ids, leases, states, waits, nothing, nothing, entries, frees, waits, nothing, waits, frees, releases",
+        ),
         ("settle_delete", "ids, leases, frees"),
         ("settle_delete_keyless", "ids, leases"),
         ("settle_update_keyless", "ids, leases, states, waits, nothing, nothing, entries"),
@@ -309,7 +317,7 @@ pub async fn settles(connection: &mut PgConnection, rows: &str) -> BTreeMap<&'st
              from (
                  select coalesce(array_agg(id), '{{}}') as ids, coalesce(array_agg(lease), '{{}}') as leases,
                      array_agg('delivered'::text) as states, array_agg(0::bigint) as waits, array_agg(null::text) as nothing,
-                     array_agg('{{}}'::text) as entries, array_agg(true) as frees
+                     array_agg('{{}}'::text) as entries, array_agg(true) as frees, array_agg(false) as releases
                  from ({rows}) as rows (id, lease)
              ) as arrays",
             literals.join(", ")

@@ -3,13 +3,14 @@
 use sqlx::PgConnection;
 
 use crate::backend::TestStore;
-use crate::planner::{CLAIM, Cost, RELEASE, RENEW, ROWS, SETTLE, SETTLE_HEAD, prepare, set, settles};
+use crate::planner::{CLAIM, CLAIM_HEAD, Cost, RELEASE, RENEW, ROWS, SETTLE, SETTLE_HEAD, prepare, set, settles};
 
 const READ_TURNS: &str = include_str!("../../host/store/src/postgres/sql/read_turns.sql");
-const READ_TURNS_HEAD: &str = "read_turns (text[], bigint, bigint, boolean, bigint)";
+const READ_TURNS_HEAD: &str = "read_turns (text[], bigint, bigint, boolean, bigint, boolean)";
 const WRITE_TURNS: &str = include_str!("../../host/store/src/postgres/sql/write_turns.sql");
 const CLAIM_BY_KEY: &str = include_str!("../../host/store/src/postgres/sql/claim_by_key.sql");
-const CLAIM_BY_KEY_HEAD: &str = "claim_by_key (text[], bigint[], bigint, bigint, bigint, bigint, bigint, boolean[])";
+const CLAIM_BY_KEY_HEAD: &str =
+    "claim_by_key (text[], bigint[], bigint, bigint, bigint, bigint, bigint, boolean[], boolean)";
 const SETTLE_DELETE: &str = include_str!("../../host/store/src/postgres/sql/settle_delete.sql");
 const SETTLE_DELETE_KEYLESS: &str = include_str!("../../host/store/src/postgres/sql/settle_delete_keyless.sql");
 const SETTLE_UPDATE_KEYLESS: &str = include_str!("../../host/store/src/postgres/sql/settle_update_keyless.sql");
@@ -45,12 +46,13 @@ async fn a_claim_by_key_reads_no_held_message() {
     for is_ordered in [true, false] {
         let write = write_turns(&mut connection, is_ordered).await;
         let claim = format!(
-            "execute claim_by_key ('{{busy}}', '{{16}}', 30000, 1048576, 4294967295, 200, 5, '{{{is_ordered}}}')"
+            "execute claim_by_key ('{{busy}}', '{{16}}', 30000, 1048576, 4294967295, 200, 5, '{{{is_ordered}}}', false)"
         );
         for cache in ["auto", "force_generic_plan", "force_custom_plan"] {
             set(&mut connection, "plan_cache_mode", cache).await;
             for _ in 0..7 {
-                let (cost, plan) = Cost::of(&mut connection, "execute read_turns ('{busy}', 200, 16, true, 2)").await;
+                let (cost, plan) =
+                    Cost::of(&mut connection, "execute read_turns ('{busy}', 200, 16, true, 2, false)").await;
                 // The claim reads the due messages, and for each of their keys the message that has the turn and the
                 // first that waits.
                 cost.assert_reads_at_most(700.0, &plan);
@@ -145,18 +147,18 @@ async fn the_end_of_turns_reads_only_their_keys() {
     prepare(&mut connection, "free_discarded (uuid[])", FREE_DISCARDED).await;
     let arguments: (String, String, String) = sqlx::query_as(
         "select
-             string_agg(quote_literal(a.text), ', ' order by a.place) filter (where a.place <= 12),
+             string_agg(quote_literal(a.text), ', ' order by a.place) filter (where a.place <= 13),
              string_agg(quote_literal(a.text), ', ' order by a.place) filter (where a.place in (1, 2, 8)),
              (select quote_literal(array_agg(id)::text) from shop.outbox where state = 'dead')
          from (
              select array_agg(id)::text as ids, array_agg(lease_id)::text as leases, array_agg('dead'::text)::text as states,
                  array_agg(0)::text as zeros, array_agg('trap'::text)::text as reasons, array_agg('{}'::text)::text as entries,
-                 array_agg(true)::text as frees, array_agg('failures'::text)::text as causes, array_agg(1)::text as ones
+                 array_agg(true)::text as frees, array_agg(false)::text as releases, array_agg('failures'::text)::text as causes, array_agg(1)::text as ones
              from shop.outbox where state = 'processing'
          ) as s
          cross join lateral (values
              (1, ids), (2, leases), (3, states), (4, zeros), (5, reasons), (6, reasons), (7, entries), (8, frees), (9, zeros),
-             (10, causes), (11, ones), (12, frees)
+             (10, causes), (11, ones), (12, frees), (13, releases)
          ) as a (place, text)",
     )
     .fetch_one(&mut connection)
@@ -196,7 +198,7 @@ async fn new_keys_are_not_compared_each_with_each() {
     prepare(&mut connection, "settle_delete (uuid[], uuid[], boolean[])", SETTLE_DELETE).await;
 
     let write = write_turns(&mut connection, true).await;
-    for execute in ["execute read_turns ('{busy}', 1000, 1000, true, 1)", &write] {
+    for execute in ["execute read_turns ('{busy}', 1000, 1000, true, 1, false)", &write] {
         let (cost, plan) = Cost::of(&mut connection, execute).await;
         assert!(cost.keys_read <= 4000.0 && cost.mismatches <= 1000.0, "{cost:?}:\n{plan:#}");
     }
@@ -231,12 +233,12 @@ async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
     set(&mut ends, "enable_nestloop", "off").await;
     set(&mut ends, "enable_bitmapscan", "off").await;
     let claiming = [
-        ("claim (text[], bigint[], bigint, bigint, bigint)", "('{busy}', '{100}', 30000, 1048576, 4294967295)"),
-        (CLAIM_BY_KEY_HEAD, "('{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{true}')"),
-        (CLAIM_BY_KEY_HEAD, "('{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{false}')"),
-        (READ_TURNS_HEAD, "('{busy}', 200, 16, true, 2)"),
+        (CLAIM_HEAD, "('{busy}', '{100}', 30000, 1048576, 4294967295, false)"),
+        (CLAIM_BY_KEY_HEAD, "('{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{true}', false)"),
+        (CLAIM_BY_KEY_HEAD, "('{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{false}', false)"),
+        (READ_TURNS_HEAD, "('{busy}', 200, 16, true, 2, false)"),
     ];
-    prepare(&mut claims, claiming[0].0, CLAIM).await;
+    prepare(&mut claims, CLAIM_HEAD, CLAIM).await;
     prepare(&mut claims, CLAIM_BY_KEY_HEAD, CLAIM_BY_KEY).await;
     prepare(&mut claims, READ_TURNS_HEAD, READ_TURNS).await;
     for (head, arguments) in claiming {

@@ -17,7 +17,7 @@ async fn statements_search_by_index() {
     let mut connection = store.sqlite_connection().await;
 
     for (name, text, binds) in [
-        ("claim", include_str!("../../host/store/src/sqlite/sql/claim.sql"), 5),
+        ("claim", include_str!("../../host/store/src/sqlite/sql/claim.sql"), 6),
         ("due_topics", include_str!("../../host/store/src/sqlite/sql/due_topics.sql"), 0),
         ("renew", include_str!("../../host/store/src/sqlite/sql/renew.sql"), 2),
         ("held", include_str!("../../host/store/src/sqlite/sql/held.sql"), 1),
@@ -25,9 +25,12 @@ async fn statements_search_by_index() {
         ("settle_unordered", include_str!("../../host/store/src/sqlite/sql/settle_unordered.sql"), 1),
         ("settle_delete", include_str!("../../host/store/src/sqlite/sql/settle_delete.sql"), 1),
         ("release", include_str!("../../host/store/src/sqlite/sql/release.sql"), 1),
-        ("add_keys", include_str!("../../host/store/src/sqlite/sql/add_keys.sql"), 2),
-        ("claim_by_key", include_str!("../../host/store/src/sqlite/sql/claim_by_key.sql"), 7),
-        ("read_turns", include_str!("../../host/store/src/sqlite/sql/read_turns.sql"), 6),
+        ("add_keys", include_str!("../../host/store/src/sqlite/sql/add_keys.sql"), 3),
+        ("claim_by_key", include_str!("../../host/store/src/sqlite/sql/claim_by_key.sql"), 8),
+        ("read_turns", include_str!("../../host/store/src/sqlite/sql/read_turns.sql"), 7),
+        ("held_first_attempts", include_str!("../../host/store/src/sqlite/sql/held_first_attempts.sql"), 3),
+        ("sleepers", include_str!("../../host/store/src/sqlite/sql/sleepers.sql"), 5),
+        ("wake_sleepers", include_str!("../../host/store/src/sqlite/sql/wake_sleepers.sql"), 1),
         ("write_turns", include_str!("../../host/store/src/sqlite/sql/write_turns.sql"), 1),
         ("forget_keys", include_str!("../../host/store/src/sqlite/sql/forget_keys.sql"), 1),
         ("hold", include_str!("../../host/store/src/sqlite/sql/hold.sql"), 1),
@@ -74,6 +77,7 @@ pub async fn sqlite_plan(connection: &mut SqliteConnection, text: &str, binds: u
     let sql = format!(
         "explain query plan {}",
         text.replace("{not_cancelled}", include_str!("../../host/store/src/sqlite/sql/not_cancelled.sql"))
+            .replace("{is_first_attempt}", crate::planner::IS_FIRST_ATTEMPT)
             .replace("{table}", "main.outbox")
             .replace("{headers_bytes_max}", &outboxd_core::HEADERS_BYTES_MAX.to_string())
             .replace("{table_unqualified}", "outbox")

@@ -84,11 +84,11 @@ async fn after_a_rest_one_message_tries_and_its_success_lets_the_others_go(store
 
     let tries = store.claim_by_key(9, TWO).await;
 
-    assert_eq!((ids(&tries), tries[0].key_failures), (vec![published[0]], KEY_FAILURES_MAX));
+    assert_eq!((ids(&tries), tries[0].key_failures), (vec![published[3]], KEY_FAILURES_MAX));
     assert_eq!(store.claim_by_key(9, TWO).await, [], "one call tries it alone");
     store.settle_with(&tries[0], Transition::Delivered, Rest { failures: Some(0), ..Rest::default() }).await;
     let claims = store.claim_by_key(9, TWO).await;
-    assert_eq!((ids(&claims), claims[0].key_failures), (published[2..].to_vec(), 0));
+    assert_eq!((ids(&claims), claims[0].key_failures), (vec![published[0], published[2]], 0));
 }
 
 async fn a_try_that_fails_keeps_the_others_back(store: TestStore) {

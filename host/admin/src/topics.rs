@@ -23,7 +23,7 @@ pub struct Topic {
     pub stats: TopicStats,
     /// No plugin of this relay handles the topic: its messages wait and spend no attempt.
     pub unrouted: bool,
-    /// The plugin keeps failing on this relay: messages wait, except for occasional probes.
+    /// The plugin keeps failing on this relay. New messages are still tried, and failed ones wait without using attempts.
     pub parked: bool,
 }
 

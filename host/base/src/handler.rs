@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outboxd_core::failure::{Contacts, Past};
 use outboxd_core::{
     Admission, BatchLimits, Checkpoint, Claim, Clues, FollowUp, Order, Outcome, Rate, RetryPolicy, Target,
 };
@@ -19,6 +20,12 @@ pub trait Handler: Send + Sync {
     /// Handles one attempt, and enforces its own deadline. If `call.stop` is cancelled, it returns promptly with the
     /// host fault `interrupted`.
     async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled;
+
+    /// Like [`Handler::handle`], and also returns what the call has used, so that a failure reaches no further than its
+    /// cause. The relay calls this one. By default, every failure is attributed to the plugin as a whole.
+    async fn attempt(&self, claim: &Arc<Claim>, _past: &Past, call: CallControl) -> (Handled, Contacts) {
+        (self.handle(claim, call).await, Contacts::default())
+    }
 
     /// Returns the runtime that its calls run on, if that is not the relay's. Running the whole attempt there saves two
     /// thread switches.
@@ -111,6 +118,16 @@ pub trait Handlers: Send + Sync {
     /// Returns how many plugins share the relay's concurrency.
     fn plugins(&self) -> usize;
 
+    /// Returns the digest of the version that handles `topic`. Messages that failed on another one are retried early.
+    fn digest(&self, _topic: &str) -> Option<Arc<str>> {
+        None
+    }
+
+    /// Returns the topics that get an event when a message of `topic` is dead-lettered.
+    fn dead_letter_topics(&self, _topic: &str) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the schedules of the running plugins.
     fn schedules(&self) -> Vec<Schedule> {
         Vec::new()
@@ -144,7 +161,7 @@ pub struct Route {
 }
 
 impl Route {
-    /// Returns whether the plugin is unhealthy. Its messages then wait, except for probes.
+    /// Returns whether the plugin fails in general. It still gets new messages, and the failed ones wait.
     pub fn is_parked(&self) -> bool {
         self.admission != Admission::Open
     }

@@ -10,8 +10,12 @@ use crate::{Blame, Claim, Draft, KEY_FAILURES_MAX, Outcome, TenantSource};
 /// The topic of the message that tells the application about an endpoint that was disabled automatically.
 pub const ENDPOINT_DISABLED_TOPIC: &str = "outboxd.endpoint.disabled";
 
-/// The fewest and the most failures in a row that disabling requires. Twelve span minutes with the default backoff.
+/// The fewest and the most attempts of one message that show a lasting failure. Twelve span minutes with the default
+/// backoff.
 const LASTING_FAILURES: (u32, u32) = (3, 12);
+
+/// So do failures of any messages for this long.
+const LASTING: Duration = Duration::from_secs(600);
 
 /// A plugin counts as busy for this long after half of its slots were in use.
 const BUSY_FOR: Duration = Duration::from_secs(10);
@@ -82,8 +86,19 @@ pub struct EndpointAttempt<'a> {
 }
 
 impl EndpointAttempt<'_> {
-    /// Decides how the attempt changes its endpoint. Most attempts change nothing, and so write nothing.
+    /// Like [`EndpointAttempt::health_change_after`], for the first failure that this relay sees.
     pub fn health_change(&self, disable_after: Option<Duration>, max_attempts: u32) -> Option<HealthChange> {
+        self.health_change_after(Duration::ZERO, disable_after, max_attempts)
+    }
+
+    /// Decides how the attempt changes its endpoint. Most attempts change nothing, and so write nothing. `seen_failing`
+    /// is how long this relay has seen nothing but failures of the endpoint.
+    pub fn health_change_after(
+        &self,
+        seen_failing: Duration,
+        disable_after: Option<Duration>,
+        max_attempts: u32,
+    ) -> Option<HealthChange> {
         match (self.outcome, self.contact) {
             (_, Contact::None) | (Outcome::Success, Contact::Unanswered) => return None,
             (Outcome::Success, _) | (_, Contact::Status(200..=299)) => {
@@ -98,8 +113,36 @@ impl EndpointAttempt<'_> {
         // Delays double, so a short period needs fewer failures.
         let disable_after = disable_after?;
         let lasting = disable_after.as_secs().max(1).ilog2().clamp(LASTING_FAILURES.0, LASTING_FAILURES.1);
-        let is_lasting = self.claim.key_failures >= lasting || self.claim.attempt.0 >= lasting.min(max_attempts);
+        let is_lasting =
+            seen_failing >= disable_after.min(LASTING) || self.claim.attempt.0 >= lasting.min(max_attempts);
         (is_lasting && failing_for >= disable_after).then_some(HealthChange::Disable(DisableCause::Failing))
+    }
+}
+
+/// Since when one relay has kept calling each failing endpoint. The row alone can't tell an endpoint that has failed for
+/// weeks from one that failed once, weeks ago.
+#[derive(Debug, Default)]
+pub struct FailingEndpoints {
+    /// The first and the last call.
+    calls: BTreeMap<String, (Instant, Instant)>,
+    next_cleanup: Option<Instant>,
+}
+
+impl FailingEndpoints {
+    /// Notes a call, and returns for how long the endpoint has been called since its last success, without a long gap.
+    pub fn called(&mut self, id: &str, failing_for: Option<Duration>, now: Instant) -> Duration {
+        const GAP_MAX: Duration = Duration::from_secs(2 * 3600);
+        if self.next_cleanup.is_none_or(|next| now >= next) {
+            self.calls.retain(|_, (_, last)| now < *last + GAP_MAX);
+            self.next_cleanup = Some(now + LASTING);
+        }
+        let Some(failing_for) = failing_for else {
+            self.calls.remove(id);
+            return Duration::ZERO;
+        };
+        let (first, last) = self.calls.entry(id.to_owned()).or_insert((now, now));
+        *last = now;
+        now.saturating_duration_since(*first).min(failing_for)
     }
 }
 
@@ -107,17 +150,23 @@ impl EndpointAttempt<'_> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EndpointStanding {
     Healthy,
-    /// The endpoint's last attempt failed.
+    /// The endpoint's last attempt got no response, or a slow error.
     Failing,
     /// Its circuit breaker is open, so the call is a probe.
     Probing,
 }
 
 impl EndpointStanding {
-    pub fn of(key_failures: u32, failing_for: Option<Duration>) -> EndpointStanding {
+    #[deprecated(note = "use `EndpointStanding::after`")]
+    pub fn of(key_failures: u32, _: Option<Duration>) -> EndpointStanding {
+        EndpointStanding::after(key_failures)
+    }
+
+    /// A prompt error wastes no slot, and is not among a key's failures.
+    pub fn after(key_failures: u32) -> EndpointStanding {
         match key_failures {
             KEY_FAILURES_MAX.. => EndpointStanding::Probing,
-            0 if failing_for.is_none() => EndpointStanding::Healthy,
+            0 => EndpointStanding::Healthy,
             _ => EndpointStanding::Failing,
         }
     }
@@ -209,6 +258,16 @@ mod tests {
     }
 
     #[test]
+    fn an_endpoint_counts_as_seen_failing_only_while_it_is_called_without_a_long_gap() {
+        let (mut failing, now) = (FailingEndpoints::default(), crate::failure::moment());
+        let mut called = |after, failing_for| failing.called("ep_1", failing_for, now + after);
+
+        assert_eq!([called(Duration::ZERO, Some(DAY)), called(LASTING, Some(DAY))], [Duration::ZERO, LASTING]);
+        assert_eq!(called(DAY, Some(DAY * 2)), Duration::ZERO);
+        assert_eq!([called(DAY + LASTING, None), called(DAY + LASTING * 2, Some(DAY))], [Duration::ZERO; 2]);
+    }
+
+    #[test]
     fn a_success_ends_the_period_and_our_own_failures_do_not_count() {
         let fault = |blame| Outcome::Fault { reason: Reason::Trap, error: "trap".into(), blame };
 
@@ -221,7 +280,7 @@ mod tests {
 
     #[test]
     fn failing_endpoints_get_half_of_the_slots_and_probes_an_eighth_of_a_busy_plugin() {
-        let now = Instant::now();
+        let now = crate::failure::moment();
         let started = |calls: &mut EndpointCalls, standing| (0..64).filter(|_| calls.start(standing, 64, now)).count();
         let mut busy = EndpointCalls::default();
 

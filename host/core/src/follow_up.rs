@@ -11,6 +11,8 @@ use crate::{EndpointCopy, Message, binary, one_line};
 
 /// The header of a subscriber's copy that holds the id of the original.
 pub const ORIGINAL_HEADER: &str = "outboxd-original";
+/// The header that marks a dead-letter event and its descendants. It holds the dead letter's ID.
+pub(crate) const DEAD_LETTER_HEADER: &str = "outboxd-dead-letter";
 /// The header that counts the handlers between a producer's message and this one.
 const HOPS_HEADER: &str = "outboxd-hops";
 const TRACE_HEADER: &str = "traceparent";
@@ -100,6 +102,8 @@ impl Draft {
         self.headers.remove(ORIGINAL_HEADER);
         // A handler that passes its headers on would restrict the follow-up to the current endpoint.
         self.headers.remove(ENDPOINT_HEADER);
+        self.headers.remove(DEAD_LETTER_HEADER);
+        self.headers.extend(cause.headers.iter().find(|(name, _)| name == DEAD_LETTER_HEADER).cloned());
         self.headers.insert(Draft::CAUSE_HEADER.into(), cause.id.to_string());
         self.headers.insert(HOPS_HEADER.into(), (before + 1).to_string());
         let is_trace = |name: &String| name.eq_ignore_ascii_case(TRACE_HEADER);

@@ -18,8 +18,8 @@ mod decide;
 mod endpoint_copy;
 mod endpoint_health;
 pub mod endpoint_rules;
+pub mod failure;
 mod follow_up;
-mod health;
 mod limits;
 mod message;
 mod mounts;
@@ -48,10 +48,11 @@ pub use endpoint_copy::{
     ENDPOINT_URL, EndpointCopy, EndpointPolicy, Original, TenantSource, endpoint_topic, endpoint_wants,
 };
 pub use endpoint_health::{
-    Contact, DisableCause, ENDPOINT_DISABLED_TOPIC, EndpointAttempt, EndpointCalls, EndpointStanding, HealthChange,
+    Contact, DisableCause, ENDPOINT_DISABLED_TOPIC, EndpointAttempt, EndpointCalls, EndpointStanding, FailingEndpoints,
+    HealthChange,
 };
+pub use failure::{Admission, Health};
 pub use follow_up::{Draft, FollowUp, ORIGINAL_HEADER};
-pub use health::{Admission, Health};
 pub use limits::{
     ERROR_BYTES_MAX, HEADERS_BYTES_MAX, HISTORY_ENTRIES_MAX, LAPSED_ERROR, MAX_LAPSES_DEFAULT,
     PAYLOAD_BYTES_MAX_DEFAULT, TOPIC_LABELS_MAX,

@@ -47,7 +47,7 @@ impl Outcome {
 pub enum Blame {
     /// A healthy plugin failed on this message. The attempt counts.
     Message,
-    /// This plugin version fails on everything. Its topics are parked, and the attempt does not count.
+    /// This plugin version fails on everything, and is parked. The attempt does not count.
     Plugin,
     /// The relay is shutting down, is overloaded, or has no plugin. The attempt does not count.
     Host,

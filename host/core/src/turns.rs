@@ -5,6 +5,7 @@
 //! a retry keeps it, and so does a blocking dead letter. A limited key has `per_key` slots, and each is freed when an
 //! attempt ends.
 
+use crate::failure::{Pick, retry_slots};
 use crate::{KEY_FAILURES_MAX, Order, State};
 
 /// A stored key, with the messages that are relevant to it.
@@ -49,9 +50,16 @@ impl<Id: Clone + PartialEq> Key<Id> {
     /// Gives free slots to the oldest waiting messages, and holds the other due ones. While a slot is in use, those
     /// stay due unless `holds_all` is set.
     pub fn arrange(&self, holds_all: bool) -> Arranged<Id> {
+        self.arrange_with(holds_all, &[], Pick::OLDEST)
+    }
+
+    /// Like [`Key::arrange`], but the messages in `retries` cannot keep a limited key's first attempts waiting.
+    pub fn arrange_with(&self, holds_all: bool, retries: &[Id], pick: Pick) -> Arranged<Id> {
         let is_ordered = matches!(self.order, Order::ByKey { .. });
         let mut turns = if is_ordered { self.head.iter().cloned().collect() } else { self.live_turns() };
         let is_blocked = !is_ordered && turns.is_empty() && self.has_dead_head();
+        let yielded = self.yielded(&turns, retries).filter(|_| holds_all && !is_ordered && pick == Pick::FirstAttempts);
+        turns.retain(|id| yielded.as_ref() != Some(id));
         let free = if self.rests || is_blocked { 0 } else { self.turns_max().saturating_sub(turns.len()) };
 
         let waits = |message: &&KeyMessage<Id>| match message.state {
@@ -61,7 +69,11 @@ impl<Id: Clone + PartialEq> Key<Id> {
             State::Delivered | State::Dead => false,
         };
         let waiting = self.messages.iter().filter(waits).filter(|message| !turns.contains(&message.id));
-        let given: Vec<Id> = waiting.take(free).map(|message| message.id.clone()).collect();
+        let waiting = waiting.map(|message| message.id.clone());
+        let given = match is_ordered {
+            true => waiting.take(free).collect(),
+            false => self.choose(waiting, free, &turns, retries, pick),
+        };
         turns.extend_from_slice(&given);
 
         let lacks_slot = |message: &&KeyMessage<Id>| message.is_due && is_live(message) && !turns.contains(&message.id);
@@ -79,6 +91,41 @@ impl<Id: Clone + PartialEq> Key<Id> {
         let is_over =
             head.is_none() && !self.rests && !self.messages.iter().any(|one| is_live(one) || one.state == State::Held);
         Arranged { head, turns, given, held, is_over }
+    }
+
+    /// Returns a retry that has not used its slot, and has to leave it to a waiting first attempt.
+    fn yielded(&self, turns: &[Id], retries: &[Id]) -> Option<Id> {
+        let is_due = |one: &KeyMessage<Id>| one.state == State::Pending && one.is_due;
+        let is_first = |one: &&KeyMessage<Id>| !retries.contains(&one.id) && !turns.contains(&one.id);
+        let first_waits = self.messages.iter().filter(is_first).any(|one| is_due(one) || one.state == State::Held);
+        let mut retried = turns.iter().filter(|id| retries.contains(id));
+        let is_crowded = turns.len() >= self.turns_max() && retried.clone().count() > self.turns_max() / 2;
+        retried.rfind(|id| first_waits && is_crowded && self.message(id).is_some_and(is_due)).cloned()
+    }
+
+    /// Picks the messages for a limited key's free slots, oldest first. Retries get at most three quarters of the
+    /// slots. While first attempts wait they get half, and never the odd one after a target failure. A probe is the
+    /// newest first attempt, since the older messages may be what the target fails on.
+    fn choose(
+        &self,
+        waiting: impl Iterator<Item = Id>,
+        free: usize,
+        turns: &[Id],
+        retries: &[Id],
+        pick: Pick,
+    ) -> Vec<Id> {
+        let (mut again, mut first): (Vec<_>, Vec<_>) = waiting.enumerate().partition(|(_, id)| retries.contains(id));
+        if self.failures >= KEY_FAILURES_MAX {
+            first.reverse();
+        }
+        first.truncate(free);
+        let running = turns.iter().filter(|id| retries.contains(id)).count();
+        let half = (self.turns_max() + usize::from(pick == Pick::OLDEST && self.failures == 0)) / 2;
+        let spare = retry_slots(self.turns_max()).saturating_sub(running).min(free - first.len());
+        again.truncate(half.saturating_sub(running).max(spare));
+        first.extend(again);
+        first.sort_unstable_by_key(|(place, _)| *place);
+        first.into_iter().take(free).map(|(_, id)| id).collect()
     }
 
     /// Returns the slots that stay assigned. A paused key takes back the slots of messages that have not started, and
@@ -186,10 +233,42 @@ mod tests {
     }
 
     #[test]
-    fn after_many_failures_a_single_message_tries_the_target() {
-        let key = Key { failures: KEY_FAILURES_MAX, ..key(TWO, &[State::Held; 3]) };
+    fn retries_get_half_of_a_keys_slots_while_first_attempts_wait() {
+        let key = key(Order::Limited { per_key: 4 }, &[State::Held; 7]);
 
-        assert_eq!(key.arrange(true).turns, [1]);
+        assert_eq!(key.arrange_with(true, &[1, 2, 3, 4], Pick::OLDEST).given, [1, 2, 5, 6]);
+        assert_eq!(key.arrange_with(true, &[1, 2, 3, 4, 5, 6], Pick::OLDEST).given, [1, 2, 3, 7]);
+        assert_eq!(key.arrange_with(true, &[1, 2, 3, 4, 5, 6, 7], Pick::OLDEST).given, [1, 2, 3]);
+        assert_eq!(key.arrange_with(true, &[6, 7], Pick::OLDEST).given, [1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn a_single_slot_goes_to_either_kind_but_to_a_first_attempt_after_a_failure() {
+        let key = |failures| Key { failures, ..key(Order::Limited { per_key: 1 }, &[State::Held; 2]) };
+        let given =
+            |failures, favors_retries| key(failures).arrange_with(true, &[1], Pick::Any { favors_retries }).given;
+
+        assert_eq!([given(0, true), given(0, false), given(1, true)], [[1], [2], [2]]);
+    }
+
+    #[test]
+    fn a_retry_that_cannot_start_leaves_its_slot_to_a_first_attempt() {
+        let key = Key { turns: vec![1, 2], ..running(key(TWO, &[State::Pending; 3]), &[2]) };
+
+        let arranged = key.arrange_with(true, &[1, 2], Pick::FirstAttempts);
+
+        assert_eq!((arranged.turns, arranged.held), (vec![2, 3], vec![1]));
+        assert_eq!(key.arrange_with(true, &[1, 2], Pick::OLDEST).turns, [1, 2]);
+        assert_eq!(key.arrange_with(true, &[1], Pick::FirstAttempts).turns, [1, 2]);
+    }
+
+    #[test]
+    fn a_probe_is_the_newest_first_attempt_unless_the_key_is_ordered() {
+        let failing = |order| Key { failures: KEY_FAILURES_MAX, ..key(order, &[State::Held; 4]) };
+
+        assert_eq!(failing(TWO).arrange_with(true, &[1, 4], Pick::OLDEST).given, [3]);
+        assert_eq!(failing(TWO).arrange_with(true, &[1, 2, 3, 4], Pick::OLDEST).given, [1]);
+        assert_eq!(failing(ORDERED).arrange_with(true, &[1, 4], Pick::OLDEST).given, [1]);
     }
 
     #[test]

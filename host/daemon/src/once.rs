@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use outboxd_base::handler::Handlers;
 use outboxd_base::schedule::Schedule;
+use outboxd_core::Admission;
 use outboxd_relay::delivery::{Relay, Stopped};
 use outboxd_relay::maintenance::{cancellations, release_held};
 use outboxd_relay::metrics;
@@ -77,7 +78,9 @@ async fn deliver(
         if shutdown.is_cancelled() || (nothing_is_spaced && let_go == 0 && !run.has_claimed) {
             return Ok(run.stopped);
         }
-        let may_start = |topic: &str| handlers.route(topic).is_some_and(|route| !route.is_parked());
+        let may_start = |topic: &str| {
+            handlers.route(topic).is_some_and(|route| !matches!(route.admission, Admission::Parked { .. }))
+        };
         let spaced = admin.spaced().await?.into_iter().filter(|spaced| may_start(&spaced.topic));
         let first = spaced.min_by_key(|spaced| spaced.wait);
         nothing_is_spaced = first.is_none();

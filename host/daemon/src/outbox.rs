@@ -47,11 +47,12 @@ impl OpenOutbox {
             async move { recent.tallying.share_until(&*admin, snapshot, cadence).await }
         });
         tasks.start(|end| {
-            metrics::watch_until(
+            metrics::count_until(
                 admin.clone(),
                 outbox.clone(),
                 handlers.clone(),
                 snapshot.clone(),
+                recent.waits.clone(),
                 gauges,
                 cadence(end),
             )

@@ -1,8 +1,10 @@
 //! A call's messages to brokers. They pass the manifest's grant, and spend the same budgets as requests.
 
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use outboxd_brokers::{Broker, Outgoing, Protocol, SendError};
+use outboxd_core::failure::Dependency;
 use outboxd_core::{Target, TopicPattern, safe_text};
 
 use crate::broker_ids::SendIds;
@@ -56,9 +58,9 @@ impl CallEgress {
             return script.brokers.answer(name, message);
         }
         let (broker, started) = (self.broker(name)?, Instant::now());
-        let awaited = Awaited::new(&self.target_status);
+        let awaited = self.begin_send(name);
         let sent = broker.send(message).await;
-        awaited.end(target(&sent));
+        self.end_send(awaited, std::slice::from_ref(&sent));
         if matches!(sent, Err(SendError::Unavailable(_))) {
             self.note_missing_token(name, broker);
         }
@@ -109,11 +111,9 @@ impl CallEgress {
             Ok(broker) => broker,
             Err(error) => return vec![Err(error); messages.len()],
         };
-        let (started, awaited) = (Instant::now(), Awaited::new(&self.target_status));
+        let (started, awaited) = (Instant::now(), self.begin_send(name));
         let sent = broker.send_all(messages).await;
-        let seen =
-            [Target::Failed, Target::Answered].into_iter().find(|seen| sent.iter().any(|one| target(one) == *seen));
-        awaited.end(seen.unwrap_or_default());
+        self.end_send(awaited, &sent);
         if sent.iter().any(|one| matches!(one, Err(SendError::Unavailable(_)))) {
             self.note_missing_token(name, broker);
         }
@@ -123,6 +123,22 @@ impl CallEgress {
             }
         }
         sent
+    }
+
+    /// A send counts as an effect until it is known to have had none, since the call may end first.
+    fn begin_send(&self, name: &str) -> Awaited {
+        self.contacts.lock().add(Dependency::broker(name));
+        self.effects.fetch_add(1, Ordering::Relaxed);
+        Awaited::new(&self.target_status)
+    }
+
+    fn end_send(&self, awaited: Awaited, sent: &[Result<(), SendError>]) {
+        let seen =
+            [Target::Failed, Target::Answered].into_iter().find(|seen| sent.iter().any(|one| target(one) == *seen));
+        awaited.end(seen.unwrap_or_default());
+        if !sent.iter().any(|one| matches!(one, Ok(()) | Err(SendError::Unknown(_)))) {
+            self.effects.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 
     fn note_missing_token(&self, name: &str, broker: &Broker) {

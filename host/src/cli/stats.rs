@@ -27,7 +27,7 @@ struct Row {
     /// No plugin handles the topic: its messages wait and spend no attempt. The relay at the admin address knows; the
     /// plugins folder is read if none answers.
     unrouted: bool,
-    /// The topic waits because its plugin keeps failing on the relay at the admin address. Absent if no relay of this
+    /// The topic's plugin keeps failing on the relay at the admin address. Absent if no relay of this
     /// outbox answers there.
     parked: Option<bool>,
 }

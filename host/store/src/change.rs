@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use outboxd_core::failure::Wait;
 use outboxd_core::{
     ERROR_BYTES_MAX, LeaseId, MessageId, Order, Rest, RestCause, Settlement, State, Transition, safe_text,
 };
 use serde::Serialize;
 
+use crate::retries::UNCALLED;
 use crate::row::milliseconds;
-use crate::{HistoryEntry, OnDelivered, StoreError};
+use crate::{HistoryEntry, Note, Notes, OnDelivered, StoreError};
 
 /// The longest error in a history entry. A row with 20 entries stays under 80 KiB, even if every byte of its errors is
 /// escaped.
@@ -61,10 +63,12 @@ pub(crate) struct Entry {
     unanswered: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     trace_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) wait: Option<Wait>,
 }
 
 impl Change {
-    fn new(settlement: &Settlement, on_delivered: OnDelivered) -> Self {
+    fn new(settlement: &Settlement, on_delivered: OnDelivered, notes: &Notes) -> Self {
         let transition = &settlement.transition;
         let (state, after) = match transition {
             Transition::Delivered if on_delivered == OnDelivered::Delete => (DELETED, Duration::ZERO),
@@ -73,9 +77,17 @@ impl Change {
             Transition::Dead { .. } => ("dead", Duration::ZERO),
         };
         let cause = transition.cause();
-        // A released message keeps its slot, and its own delay already covers the pause.
+        let wait = match notes.get(&settlement.id) {
+            Some(Note::Wait(wait)) => Some(*wait),
+            Some(Note::Events(_)) | None => None,
+        };
+        // A message that failed may wait for long, and must not keep a limited key's other messages waiting.
+        let has_failed = wait.is_some() && cause.is_some_and(|(reason, _)| !UNCALLED.contains(&reason));
+        let frees_key = settlement.order.frees_key(transition)
+            || (has_failed && settlement.has_key && matches!(settlement.order, Order::Limited { .. }));
+        // The delay of a released message that keeps its slot already covers the pause.
         let rest = match transition {
-            Transition::Released { .. } => Rest::default(),
+            Transition::Released { .. } if !frees_key => Rest::default(),
             _ => settlement.rest.clone(),
         };
         let record = &settlement.record;
@@ -85,7 +97,7 @@ impl Change {
             id: settlement.id,
             lease_id: settlement.lease_id,
             state,
-            frees_key: settlement.order.frees_key(transition),
+            frees_key,
             in_order: matches!(settlement.order, Order::ByKey { .. }),
             rest_ms: milliseconds(rest.time),
             cause: rest.cause.map(RestCause::as_str),
@@ -105,6 +117,7 @@ impl Change {
                 request: clues.request,
                 unanswered: clues.unanswered,
                 trace_id: clues.trace_id,
+                wait,
             },
         }
     }
@@ -122,29 +135,39 @@ impl Change {
         self
     }
 
+    /// Whether the attempt is refunded.
+    pub(crate) fn is_release(&self) -> bool {
+        self.entry.result == "released"
+    }
+
     /// Whether the settlement changes the message's key.
     pub(crate) fn updates_key(&self) -> bool {
         self.frees_key || self.rest_ms > 0 || self.key_failures.is_some()
     }
 
     /// Converts settlements, sorted by ID so that all statements lock rows in the same order. Fails on a release.
-    pub(crate) fn settles(settlements: &[Settlement], on_delivered: OnDelivered) -> Result<Vec<Self>, StoreError> {
+    pub(crate) fn settles(
+        settlements: &[Settlement],
+        on_delivered: OnDelivered,
+        notes: &Notes,
+    ) -> Result<Vec<Self>, StoreError> {
         if settlements.iter().any(|settlement| matches!(settlement.transition, Transition::Released { .. })) {
             return Err(StoreError::Broken("a release was handed to settle; this is a bug in outboxd".into()));
         }
-        Ok(Self::in_order(settlements, on_delivered))
+        Ok(Self::in_order(settlements, on_delivered, notes))
     }
 
     /// Converts releases, sorted by ID. Fails on any other transition.
-    pub(crate) fn releases(released: &[Settlement]) -> Result<Vec<Self>, StoreError> {
+    pub(crate) fn releases(released: &[Settlement], notes: &Notes) -> Result<Vec<Self>, StoreError> {
         if released.iter().any(|settlement| !matches!(settlement.transition, Transition::Released { .. })) {
             return Err(StoreError::Broken("a settle was handed to release; this is a bug in outboxd".into()));
         }
-        Ok(Self::in_order(released, OnDelivered::Keep))
+        Ok(Self::in_order(released, OnDelivered::Keep, notes))
     }
 
-    fn in_order(settlements: &[Settlement], on_delivered: OnDelivered) -> Vec<Self> {
-        let mut changes: Vec<_> = settlements.iter().map(|settlement| Change::new(settlement, on_delivered)).collect();
+    fn in_order(settlements: &[Settlement], on_delivered: OnDelivered, notes: &Notes) -> Vec<Self> {
+        let mut changes: Vec<_> =
+            settlements.iter().map(|settlement| Change::new(settlement, on_delivered, notes)).collect();
         changes.sort_by_key(|change| change.id);
         changes
     }

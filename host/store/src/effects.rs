@@ -1,4 +1,4 @@
-//! The side effects of a settle: publishing follow-ups and deleting checkpoints.
+//! The side effects of a settle: publishing follow-ups and dead-letter events, and deleting checkpoints.
 //!
 //! Effects have separate statements, which run before the settle's in the same transaction and under the same fence. So
 //! a settle without effects needs neither the insert privilege nor the `checkpoint` column.
@@ -13,9 +13,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use outboxd_core::{Checkpoint, Draft, FollowUp, Held, LeaseStatus, ORIGINAL_HEADER, Settlement, Transition, binary};
 
 use crate::row::fence;
-use crate::{OutboxAdmin, StoreError};
+use crate::{Note, Notes, OutboxAdmin, StoreError};
 
-/// The effects of a batch, each with the lease of its delivered message.
+/// The effects of a batch, each with the lease of its message.
 #[derive(Clone, Default)]
 pub(crate) struct Effects {
     pub(crate) copies: Vec<(Held, NewCopy)>,
@@ -36,7 +36,7 @@ pub(crate) struct NewCopy {
 }
 
 impl Effects {
-    pub(crate) fn of(settlements: &[Settlement]) -> Effects {
+    pub(crate) fn of(settlements: &[Settlement], notes: &Notes) -> Effects {
         let mut effects = Effects::default();
         for settlement in settlements {
             let held = fence(settlement);
@@ -53,6 +53,9 @@ impl Effects {
                     }
                     FollowUp::New(draft) => effects.drafts.push((held, draft)),
                 }
+            }
+            if let Some(Note::Events(events)) = notes.get(&held.id) {
+                effects.drafts.extend(events.iter().map(|event| (held, event.clone())));
             }
             if settlement.has_checkpoint && settlement.transition == Transition::Delivered {
                 effects.checkpoints.push(held);

@@ -3,8 +3,8 @@
 
 use tracing::warn;
 
+use crate::StoreError;
 use crate::refusals::Refusals;
-use crate::{Due, StoreError};
 
 /// The last error of such a message.
 pub(crate) const ERROR: &str =
@@ -16,7 +16,7 @@ pub(crate) async fn without_invalid<F: Future<Output = Result<u64, StoreError>>>
     rows: Vec<(Vec<u8>, i64)>,
     refusals: &Refusals,
     dead_letter: impl Fn(Vec<u8>) -> F,
-) -> Due {
+) -> Vec<(i64, String)> {
     let mut valid = Vec::with_capacity(rows.len());
     for (topic, due_ms) in rows {
         match String::from_utf8(topic) {
@@ -31,5 +31,5 @@ pub(crate) async fn without_invalid<F: Future<Output = Result<u64, StoreError>>>
             }
         }
     }
-    valid.into_iter().collect()
+    valid
 }

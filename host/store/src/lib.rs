@@ -28,6 +28,7 @@ mod options;
 mod outbox;
 mod postgres;
 mod refusals;
+mod retries;
 mod row;
 mod schedules;
 mod schema;
@@ -45,6 +46,7 @@ pub use admin::records::Scanned as Sifted;
 pub use admin::records::{Extent, Intervention, Listed, MessageStatus, OutboxRecords, Scanned, Search};
 pub use admin::replay::{NewCopy, OutboxReplay, ReplayFacts, Requeue};
 pub use admin::rollups::{Period, Tallies, Tally, TallySheet};
+pub use admin::waits::{EndpointCounts, KeyWait, TopicWaits};
 pub use admin::{
     Changed, Finished, HistoryEntry, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, Listening, MessageDetail,
     MessageFilter, MessageSummary, Operation, OutboxAdmin, Selection, SnapshotHolder, SpacedTopic, TopicStats,
@@ -66,6 +68,7 @@ pub use options::{Notify, OnDelivered, PasswordSource, Pooler, SqliteSynchronous
 pub use outbox::{Claimed, Due, DueTopic, OutboxStore, Wake};
 pub use outboxd_core::TableName;
 pub use postgres::citus;
+pub use retries::{ClaimTerms, Note, Notes, OutboxRetries, SleeperPage};
 pub use schedules::{OutboxSchedules, StoredSchedule, StoredSchedules, Tick};
 pub use schema::{Migrated, Schema};
 pub use servers::{Prepare, SERVER_CONNECTIONS_MIN, ServerOptions, Servers};

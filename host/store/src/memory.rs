@@ -14,12 +14,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
+use outboxd_core::failure::Wait;
 use outboxd_core::{Checkpoint, LeaseId, MessageId, PAYLOAD_BYTES_MAX_DEFAULT, State};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use uuid::Uuid;
 
 pub use self::cancel::MemoryCancelled;
+use crate::retries::UNCALLED;
 use crate::row::milliseconds;
 use crate::wake::Signal;
 use crate::{HistoryEntry, Intervention, OnDelivered, StoredSchedule, TallySheet};
@@ -76,6 +78,8 @@ pub(crate) struct Row {
     delivered_at: Option<i64>,
     dead_at: Option<i64>,
     history: Vec<HistoryEntry>,
+    /// Part of the last entry of `history`.
+    wait: Option<Wait>,
     checkpoint: Option<Checkpoint>,
 }
 
@@ -194,6 +198,7 @@ impl Table {
             delivered_at: None,
             dead_at: None,
             history: Vec::new(),
+            wait: None,
             checkpoint: None,
         };
         self.rows.insert(id, row);
@@ -213,6 +218,21 @@ impl Table {
 
     fn due(&self, row: &Row, now: i64) -> bool {
         is_live(row.state) && row.available_at <= now && !self.paused.contains(&row.topic)
+    }
+}
+
+impl Row {
+    /// The statements' `{is_first_attempt}`.
+    fn is_first_attempt(&self) -> bool {
+        let is_uncalled = |reason: &String| UNCALLED.iter().any(|uncalled| uncalled.as_str() == reason);
+        self.attempts <= u32::from(self.state == State::Processing) && self.reason.as_ref().is_none_or(is_uncalled)
+    }
+
+    /// The last entry of the history as the databases return it, unless the message has not failed.
+    fn last_entry(&self) -> Option<String> {
+        let mut entry = serde_json::json!(self.history.last().filter(|_| self.reason.is_some())?);
+        entry["wait"] = serde_json::json!(self.wait);
+        Some(entry.to_string())
     }
 }
 

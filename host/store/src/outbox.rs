@@ -94,6 +94,12 @@ pub trait OutboxStore: Send + Sync {
         None
     }
 
+    /// What the failure policy needs. Every database has it. If a wrapper doesn't offer it, retries follow their plain
+    /// backoff and compete with first attempts.
+    fn retries(&self) -> Option<&dyn crate::OutboxRetries> {
+        None
+    }
+
     /// Waits until something may be due, or for `at_most`. Spurious wakeups are harmless. A wait under 25 ms is not
     /// announced to producers, so they don't send notifications for it.
     ///

@@ -9,9 +9,11 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
+use crate::claiming::Taken;
 use crate::from_row::from_row;
+use crate::retries::past;
 use crate::text::Text;
-use crate::{Due, KeySummary, MessageDetail, MessageSummary, SpacedTopic, StoreError, TopicStats};
+use crate::{KeySummary, MessageDetail, MessageSummary, SpacedTopic, StoreError, TopicStats};
 
 /// Longer delays are clamped to this, so that intervals and timestamps don't overflow. Milliseconds.
 const WAIT_MS_MAX: u64 = 100 * 365 * 24 * 3600 * 1000;
@@ -32,9 +34,9 @@ from_row! {
     }
 }
 
-impl FromIterator<DueRow> for Due {
-    fn from_iter<I: IntoIterator<Item = DueRow>>(rows: I) -> Self {
-        rows.into_iter().map(|row| (row.oldest_due_ms, row.topic.0)).collect()
+impl From<DueRow> for (i64, String) {
+    fn from(row: DueRow) -> Self {
+        (row.oldest_due_ms, row.topic.0)
     }
 }
 
@@ -84,16 +86,20 @@ from_row! {
         lapses: i64,
         lapsed: bool,
         expired: bool,
+        is_first: bool,
+        last_entry: Option<Text>,
+        expires_at_ms: Option<i64>,
+        now_ms: i64,
         /// Only claim_by_key.sql returns it.
         key_failures: i64 = 0,
     }
 }
 
-impl TryFrom<ClaimRow> for Claim {
-    type Error = StoreError;
-
-    fn try_from(row: ClaimRow) -> Result<Self, StoreError> {
-        Ok(Claim {
+impl ClaimRow {
+    pub(crate) fn read(self) -> Result<Taken, StoreError> {
+        let row = self;
+        let past = past(row.is_first && !row.lapsed, plain(row.last_entry).as_deref(), row.expires_at_ms, row.now_ms);
+        let claim = Claim {
             message: Message {
                 id: MessageId(row.id.0.uuid()?),
                 topic: row.topic.0.into(),
@@ -113,19 +119,20 @@ impl TryFrom<ClaimRow> for Claim {
             order: Order::None,
             key_failures: count(row.key_failures),
             expired: row.expired,
-        })
+        };
+        Ok((claim, past))
     }
 }
 
 /// Decodes each claim's payload and sets its order from its lane. Statements return rows in any order, so this also sorts
 /// them by ID, which approximates publish order.
-pub(crate) fn of_lanes(mut claims: Vec<Claim>, lanes: &[Lane], payload_bytes_max: u64) -> Vec<Claim> {
-    for claim in &mut claims {
+pub(crate) fn of_lanes(mut claims: Vec<Taken>, lanes: &[Lane], payload_bytes_max: u64) -> Vec<Taken> {
+    for (claim, _) in &mut claims {
         claim.message.decode_payload(payload_bytes_max);
         let lane = lanes.iter().find(|lane| lane.topic == claim.message.topic);
         claim.order = lane.map_or(Order::None, |lane| lane.order);
     }
-    claims.sort_unstable_by_key(|claim| claim.message.id);
+    claims.sort_unstable_by_key(|(claim, _)| claim.message.id);
     claims
 }
 

@@ -6,6 +6,8 @@ use std::sync::{Arc, OnceLock};
 use outboxd_core::endpoint_rules::RESERVED_HEADERS;
 use outboxd_core::{HEADERS_BYTES_MAX, TableName, backquoted, quoted};
 
+use crate::retries::UNCALLED;
+
 /// The objects for endpoints that have the same name on PostgreSQL and MySQL.
 const ENDPOINT_OBJECTS: [&str; 9] = [
     "endpoints",
@@ -97,6 +99,7 @@ impl Names {
         }
         let mut names = Names::with_limits(values);
         names.add_fragment("not_cancelled", include_str!("mysql/sql/not_cancelled.sql"));
+        names.add_fragment("last_entry", include_str!("mysql/sql/last_entry.sql"));
         names.add_fragment(
             "preconditions",
             include_str!("../../../migrations/mysql/repeatable/parts/preconditions.sql"),
@@ -204,6 +207,7 @@ impl Names {
     }
 
     fn with_limits(mut values: Vec<(&'static str, String)>) -> Self {
+        values.push(("is_first_attempt", is_first_attempt()));
         values.push(("headers_bytes_max", HEADERS_BYTES_MAX.to_string()));
         values.push(("reserved_headers", RESERVED_HEADERS.map(literal).join(", ")));
         Names { values }
@@ -244,6 +248,15 @@ impl Names {
         written.push_str(rest);
         written.into()
     }
+}
+
+/// The condition that no plugin was called with a message before its current attempt. It is the same in every database,
+/// and is about the innermost outbox table of its statement.
+fn is_first_attempt() -> String {
+    let uncalled = UNCALLED.map(|reason| literal(reason.as_str())).join(", ");
+    format!(
+        "(coalesce(attempts, 0) <= case when state = 'processing' then 1 else 0 end and (reason is null or reason in ({uncalled})))"
+    )
 }
 
 /// A text as an SQL literal. Backslashes are literal, since `standard_conforming_strings` is on by default; if a person

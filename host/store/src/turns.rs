@@ -1,8 +1,9 @@
 //! Connects the slot assignment in `outboxd_core` to the statements that read and write keys.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
-use outboxd_core::{Arranged, Key, KeyMessage, Lane, Order, Settlement, State};
+use outboxd_core::failure::Pick;
+use outboxd_core::{Arranged, KEY_FAILURES_MAX, Key, KeyMessage, Lane, Order, Settlement, State};
 use serde::Serialize;
 
 use crate::from_row::from_row;
@@ -22,6 +23,7 @@ pub(crate) enum ArrangeMode {
 
 from_row! {
     /// A key, joined with one of its messages if it has any.
+    #[derive(Clone)]
     pub(crate) struct KeyRow {
         /// The lane's index, or -1 if the topic has no per-key limits.
         pub(crate) lane: i64,
@@ -40,6 +42,8 @@ from_row! {
         pub(crate) seq: Option<i64>,
         pub(crate) state: Option<String>,
         pub(crate) is_due: Option<bool>,
+        /// Whether the message's current or next attempt is its first.
+        pub(crate) is_first: Option<bool>,
     }
 }
 
@@ -52,6 +56,8 @@ pub(crate) struct KeyChange {
     pub(crate) key: StoredKey<String>,
     pub(crate) given: Vec<String>,
     pub(crate) held: Vec<String>,
+    /// A message whose slot goes to another. The change is void if a relay has claimed it meanwhile.
+    pub(crate) yielded: Option<String>,
     pub(crate) is_over: bool,
 }
 
@@ -60,12 +66,26 @@ pub(crate) fn arrange(
     mut rows: Vec<KeyRow>,
     lanes: &[Lane],
     mode: ArrangeMode,
+    pick: Pick,
     updates: &HashMap<String, KeyUpdate<String>>,
 ) -> Vec<KeyChange> {
     rows.retain(|row| !row.is_new());
     rows.sort_unstable_by(|a, b| (&a.place, a.seq, &a.id).cmp(&(&b.place, b.seq, &b.id)));
     rows.dedup_by(|a, b| a.place == b.place && a.id == b.id);
-    rows.chunk_by(|a, b| a.place == b.place).filter_map(|rows| change(rows, lanes, mode, updates)).collect()
+    rows.chunk_by(|a, b| a.place == b.place).filter_map(|rows| change(rows, lanes, mode, pick, updates)).collect()
+}
+
+/// Finds the limited keys whose first attempts may be hidden, since only a key's oldest held messages are read: those
+/// where one of these is a retry, and those that are probed. Returns a row of each, to fill with
+/// [`KeyRow::with_first_attempt`].
+pub(crate) fn lacking_first_attempts(rows: &[KeyRow], lanes: &[Lane]) -> Vec<KeyRow> {
+    let lacks = |row: &&KeyRow| {
+        let is_held = row.state.as_deref() == Some(State::Held.as_str());
+        let may_start = matches!(row.order(lanes), Order::Limited { .. }) && row.free_at <= row.now;
+        is_held && may_start && (row.is_retry() || row.is_probed())
+    };
+    let keys: BTreeMap<&str, &KeyRow> = rows.iter().filter(lacks).map(|row| (&*row.place, row)).collect();
+    keys.into_values().cloned().collect()
 }
 
 /// Arranges one key.
@@ -73,6 +93,7 @@ fn change(
     rows: &[KeyRow],
     lanes: &[Lane],
     mode: ArrangeMode,
+    pick: Pick,
     updates: &HashMap<String, KeyUpdate<String>>,
 ) -> Option<KeyChange> {
     let row = rows.first()?;
@@ -86,28 +107,36 @@ fn change(
     let applied = rows.iter().filter_map(|row| updates.get(row.id.as_ref()?).filter(|one| key.has_turn(&one.id)));
     let applied: Vec<&KeyUpdate<String>> = applied.collect();
     key.apply(&applied, row.now);
-    let order = usize::try_from(row.lane).ok().and_then(|lane| lanes.get(lane)).map_or(Order::None, |lane| lane.order);
     let messages = rows.iter().filter_map(|row| row.message(updates)).collect();
-    let arranged = mode.arrange(&key.with(order, row.now, messages));
+    let retries: Vec<String> = rows.iter().filter(|row| row.is_retry()).filter_map(|row| row.id.clone()).collect();
+    let arranged = mode.arrange(&key.with(row.order(lanes), row.now, messages), &retries, pick);
     if applied.is_empty() && arranged.is_none() {
         return None;
     }
-    let (mut given, mut held, mut is_over) = (Vec::new(), Vec::new(), false);
+    let (mut given, mut held, mut yielded, mut is_over) = (Vec::new(), Vec::new(), None, false);
     if let Some(arranged) = arranged {
+        let pending = rows.iter().filter(|row| row.state.as_deref() == Some(State::Pending.as_str()));
+        let yields = |id: &&String| pick == Pick::FirstAttempts && key.turns.contains(id) && arranged.held.contains(id);
+        yielded = pending.filter_map(|row| row.id.as_ref()).find(yields).cloned();
         (key.head, key.turns) = (arranged.head, arranged.turns);
         (given, held, is_over) = (arranged.given, arranged.held, arranged.is_over);
     }
-    Some(KeyChange { place: row.place.clone(), version: row.version.clone(), key, given, held, is_over })
+    Some(KeyChange { place: row.place.clone(), version: row.version.clone(), key, given, held, yielded, is_over })
 }
 
 impl ArrangeMode {
     /// Arranges a key. Returns `None` if it does not change.
-    pub(crate) fn arrange<Id: Clone + PartialEq>(self, key: &Key<Id>) -> Option<Arranged<Id>> {
+    pub(crate) fn arrange<Id: Clone + PartialEq>(
+        self,
+        key: &Key<Id>,
+        retries: &[Id],
+        pick: Pick,
+    ) -> Option<Arranged<Id>> {
         let has_ended = self == ArrangeMode::Ended;
         if key.order == Order::None || has_ended && (key.head.is_some() || key.rests) {
             return None;
         }
-        let arranged = key.arrange(self == ArrangeMode::Idle);
+        let arranged = key.arrange_with(self == ArrangeMode::Idle, retries, pick);
         // Keep the row after a settle, since the key's next message usually arrives soon.
         let is_over = arranged.is_over && !has_ended;
         let is_changed =
@@ -120,6 +149,24 @@ impl KeyRow {
     /// Whether the key was added by the statement that read it.
     pub(crate) fn is_new(&self) -> bool {
         self.place.is_empty()
+    }
+
+    /// Whether the key's circuit breaker is open. Its probe is then its newest first attempt.
+    pub(crate) fn is_probed(&self) -> bool {
+        self.failures >= i64::from(KEY_FAILURES_MAX)
+    }
+
+    /// Returns the same key, joined with one of its held first attempts.
+    pub(crate) fn with_first_attempt(&self, id: String, seq: Option<i64>) -> KeyRow {
+        KeyRow { id: Some(id), seq, is_first: Some(true), ..self.clone() }
+    }
+
+    fn is_retry(&self) -> bool {
+        self.is_first == Some(false)
+    }
+
+    fn order(&self, lanes: &[Lane]) -> Order {
+        usize::try_from(self.lane).ok().and_then(|lane| lanes.get(lane)).map_or(Order::None, |lane| lane.order)
     }
 
     /// Returns the joined message, in its next state if it is being settled.

@@ -1,10 +1,12 @@
 //! Endpoints that fail: they are disabled, and cannot take all slots.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use outboxd_store::EndpointChange;
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::wait_for;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::{COPIES, Shop};
@@ -134,28 +136,35 @@ fn a_410_from_a_url_that_was_just_replaced_disables_nothing() {
 #[test]
 fn failing_endpoints_hold_half_of_the_slots_and_each_endpoint_has_one_limit() {
     let shop = Shop::open(Stage::postgres(), "limits = { concurrency = 8, per_key = 2, deadline = \"5m\" }");
-    let hangs = |path: &str| if path == "/healthy" { Duration::ZERO } else { Duration::from_secs(600) };
-    shop.receiver.answer(move |request| Answer::status(200).after(hangs(&request.path)));
-    for _ in 0..10 {
-        shop.add("failing", "/failing", "*");
+    // Each failing endpoint first responds with a slow error, and then hangs.
+    let failed = Mutex::new(HashSet::new());
+    shop.receiver.answer(move |request| match &*request.path {
+        "/healthy" => Answer::status(200),
+        "/failing" if failed.lock().insert(request.headers["number"].clone()) => {
+            Answer::status(504).after(Duration::from_secs(2))
+        }
+        _ => Answer::status(200).after(Duration::from_secs(600)),
+    });
+    for number in 0..6 {
+        shop.add_with("failing", &shop.receiver.url("/failing"), "*", &[("number", &number.to_string())]);
     }
-    execute(&shop.stage.database, "update outbox_endpoints set failing_since = now()");
     shop.add("slow", "/slow", "*");
     shop.add("healthy", "/healthy", "*");
-    shop.publish_many("failing", 3);
+    shop.publish_many("failing", 1);
     shop.publish_many("slow", 3);
     shop.publish("users", "slow", &[]);
     let _relay = shop.stage.relay();
-    assert!(wait_for(PATIENCE, || shop.receiver.count() >= 6));
+    assert!(wait_for(PATIENCE, || shop.at("/failing").len() >= 6 + 4));
 
+    shop.publish_many("failing", 2);
     shop.publish_many("healthy", 20);
 
     assert!(wait_for(PATIENCE, || shop.at("/healthy").len() == 20));
-    assert_eq!((shop.at("/failing").len(), shop.at("/slow").len()), (4, 2));
+    assert_eq!((shop.at("/failing").len(), shop.at("/slow").len()), (6 + 4, 2));
     assert_eq!(
         crate::page::number(
             &shop.stage.database,
-            "select count(*) from outbox where state <> 'processing' and attempts > 0 and state <> 'delivered'"
+            "select count(*) from outbox where state <> 'processing' and attempts > 1 and state <> 'delivered'"
         ),
         0
     );

@@ -11,7 +11,7 @@ use outboxd_store::{HistoryEntry, MessageDetail, MessageSummary};
 
 use super::frame::{Page, ProblemPage};
 use super::layout::{hidden, link, moment, state, text};
-use super::related;
+use super::{related, waits};
 use crate::Admin;
 use crate::error::Problem;
 use crate::operations::format::{number, pretty_json, sentence, short_digest, short_id, trace_id};
@@ -33,12 +33,14 @@ pub async fn show(
     // Each refresh searches for related messages, so a page that can no longer change is left alone.
     let mut all = story.children.copies.iter().chain(&story.children.follow_ups).chain([summary]);
     let is_live = all.any(|message| message.state != "delivered");
+    let waits = waits::of(&admin, id, message).await?;
     let body = html! {
         div.head {
             h1 { (text(&summary.topic, 200)) " " code { (short_id(&summary.id)) } }
             (actions(summary))
         }
         p #live-state data-live[is_live] { (state(&summary.state)) " " (sentence(&story.headline())) "." }
+        div #live-waits data-live[is_live] { (waits) }
         div.split.even {
             section #live-facts .panel.pad data-live[is_live] aria-label="Details" { (facts(&story)) }
             section #live-content .panel.pad data-live[is_live] aria-label="Content" { (content(&story)) }

@@ -29,6 +29,7 @@ mod schedules;
 mod scoped;
 mod status;
 mod topic_table;
+mod waits;
 
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use outboxd_base::endpoints::Recipient;
 use outboxd_base::redact::Redactor;
+use outboxd_core::failure::Contacts;
 use outboxd_core::{Claim, Message, safe_text};
 use parking_lot::Mutex;
 use secrecy::SecretString;
@@ -58,6 +59,9 @@ pub struct Shared {
     pub(crate) timed_out: AtomicBool,
     /// See [`EgressError::Unavailable`]. It also lists what the call is still waiting for.
     pub(crate) unavailable: Mutex<Vec<String>>,
+    pub(crate) contacts: Mutex<Contacts>,
+    /// Counts the requests and broker messages that may have changed something at their target.
+    pub(crate) effects: AtomicU32,
     pub(crate) last_response: LastResponse,
     pub(crate) target_status: Arc<Mutex<TargetStatus>>,
 }
@@ -100,6 +104,8 @@ impl CallEgress {
             failure: Mutex::default(),
             timed_out: AtomicBool::new(false),
             unavailable: Mutex::default(),
+            contacts: Mutex::default(),
+            effects: AtomicU32::new(0),
             last_response: LastResponse::default(),
             target_status: Arc::default(),
         }))

@@ -8,7 +8,7 @@ pub enum EgressError {
     /// The grant, the global allowlist or a built-in rule forbids the request. The string names the rule.
     Denied(String),
     /// Something that the relay needs for the request, such as a token, is unavailable. Neither the message nor the
-    /// target is at fault, so a call that fails after this does not use an attempt.
+    /// target is at fault, so a call that fails after this uses an attempt only if it had effects.
     Unavailable(String),
     /// The call has reached its request limit, or too many requests are in flight.
     RequestsSpent,

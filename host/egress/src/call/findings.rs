@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use outboxd_base::redact::Redactor;
+use outboxd_core::failure::Contacts;
 use outboxd_core::{Clues, Message, Outcome, Target};
 
 use super::blame::{self, Asked, Culprit};
@@ -89,6 +90,18 @@ impl CallEgress {
     pub fn has_asked(&self) -> bool {
         self.requests_left.load(Ordering::Relaxed) < self.requests_max
             || self.upload_left.load(Ordering::Relaxed) < self.upload_max
+    }
+
+    /// Returns whether the call may have changed something at a target. The host can't tell what raw TCP does, so any
+    /// byte counts.
+    pub fn had_effects(&self) -> bool {
+        self.effects.load(Ordering::Relaxed) > 0
+            || (self.grants_tcp() && self.upload_left.load(Ordering::Relaxed) < self.upload_max)
+    }
+
+    /// Takes the list of what the call has used.
+    pub fn take_contacts(&self) -> Contacts {
+        std::mem::take(&mut self.contacts.lock())
     }
 
     /// The target of the last response if it is a redirect, or else the error of the last request that failed.

@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -106,6 +107,8 @@ impl CallEgress {
             return Ok(response);
         }
         debug!(%destination, "{destination} rejected the token of credential {name:?}; resending with a new one");
+        // The target has done nothing, so the call needn't use an attempt if there is no new token.
+        self.effects.fetch_sub(u32::from(!head.method.is_safe()), Ordering::Relaxed);
         let successor = credential.successor(&token).map_err(|why| format!("{destination} responded 401, and {why}"));
         let successor = self.token(name, successor, waits).await?;
         let response = exchange(request(&successor)?).await?;

@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -100,6 +101,7 @@ impl CallEgress {
                 Some(connection) => connection,
                 None => Box::pin(Connection::over(connect().await?)).await?,
             };
+            self.effects.fetch_add(u32::from(!request.method().is_safe()), Ordering::Relaxed);
             let reconnect = (was_kept && is_resendable).then_some(&reconnect);
             let (mut response, is_reusable) = match send_on(&mut connection, request, reconnect, waits).await {
                 Sent::Response(response) => (response, true),

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use http::header::{AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT};
-use http::{Method, Request, Response};
+use http::{Method, Request, Response, StatusCode};
+use outboxd_core::failure::Dependency;
 use outboxd_core::{Contact, Target};
 use secrecy::ExposeSecret;
 use tokio::sync::OwnedSemaphorePermit;
@@ -23,6 +24,7 @@ use crate::call::exchanges::PendingExchange;
 use crate::call::gateway::Transport;
 use crate::call::last_response::Record;
 use crate::call::target_health::{Awaited, Signal};
+use crate::guard::credentials;
 use crate::guard::destination::Destination;
 use crate::guard::policy::{self, Piece};
 use crate::mock::http::WrittenUrl;
@@ -202,8 +204,15 @@ impl CallEgress {
         let started = Instant::now();
         let method = request.method().clone();
         let endpoint = request.extensions().get::<ToEndpoint>().cloned();
+        let (target, credential) = self.dependencies(&destination, request.uri().path(), endpoint.as_ref());
+        credential.into_iter().chain([target]).for_each(|dependency| self.contacts.lock().add(dependency));
         let awaited = Awaited::new(&self.target_status);
         let sent = self.round_trip(&destination, request.map(|()| body), waits).await;
+        let is_unauthorized = match &sent {
+            Ok(response) => matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN),
+            Err(error) => matches!(error, EgressError::Unavailable(_)),
+        };
+        credential.filter(|_| is_unauthorized).inspect(|credential| self.contacts.lock().add(*credential));
         match &sent {
             Ok(response) => {
                 let status = response.status().as_u16();
@@ -233,6 +242,20 @@ impl CallEgress {
         let left = self.download_left.clone();
         let target_status = self.target_status.clone();
         Ok(response.map(|body| ResponseBody::new(body, left, record, target_status, waits, in_flight)))
+    }
+
+    /// Returns the target of a request, and its credential if it has one.
+    fn dependencies(
+        &self,
+        to: &Destination,
+        path: &str,
+        endpoint: Option<&ToEndpoint>,
+    ) -> (Dependency, Option<Dependency>) {
+        if let Some(ToEndpoint(endpoint)) = endpoint {
+            return (Dependency::endpoint(&endpoint.id), None);
+        }
+        let grant = credentials::choose(&self.gateway.policy.credentials, to, path);
+        (Dependency::origin(to), grant.map(|grant| Dependency::credential(&grant.name)))
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod batch;
 mod credentials;
+mod dead_letter;
 mod endpoints;
 mod grants;
 mod order;
@@ -16,6 +17,7 @@ use outboxd_base::schedule::Schedule;
 use outboxd_core::{Backoff, BatchLimits, EndpointPolicy, Order, Rate, RetryPolicy, Subscription, TopicPattern};
 
 pub use self::credentials::credential_allowlist;
+pub use self::dead_letter::dead_letter_topic;
 pub use self::grants::{Ceiling, Grants, destinations, networks, peers};
 pub use self::rollout::Rollout;
 use crate::embedded::builtin;
@@ -148,6 +150,7 @@ impl Manifest {
             batch: None,
             settings: reader.map("settings").unwrap_or_default(),
         };
+        dead_letter::read(reader);
         batch::add(reader, &mut manifest);
         endpoints::complete(&mut manifest, reader, stem, ceiling);
         reader.finish()?;

@@ -11,7 +11,7 @@ use super::manifests::ManifestRules;
 use super::pending::Validated;
 use crate::cache::Cache;
 use crate::compile::{Content, check_kind};
-use crate::manifest::{Manifest, Profile};
+use crate::manifest::{Manifest, Profile, dead_letter_topic};
 use crate::runtime::{GuestCode, Sandbox, script};
 use crate::serving::Version;
 use crate::test_cases::read_goldens;
@@ -83,7 +83,8 @@ impl Validator {
     async fn prepare(&self, name: &str, content: &Content) -> Result<Arc<Version>, String> {
         let text = content.manifest.as_deref().unwrap_or_default();
         let manifest = self.rules.parse(name, text)?;
-        if let (Some(key), Some(ask)) = (manifest.inserts_by(), &self.missing_insert)
+        let inserts_by = manifest.inserts_by().or(dead_letter_topic(text).map(|_| "[retry] dead_letter_topic"));
+        if let (Some(key), Some(ask)) = (inserts_by, &self.missing_insert)
             && let Some(grant) = ask().await
         {
             return Err(format!(
@@ -133,5 +134,5 @@ async fn instantiate(
     }
     let code = Arc::new(GuestCode::link(sandbox, component, &script, name, &content.digest, &manifest)?);
     code.test_start(sandbox).await?;
-    Ok(Arc::new(Version::new(name, manifest, code)))
+    Ok(Arc::new(Version::new(name, manifest, content.manifest.as_deref().and_then(dead_letter_topic), code)))
 }

@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use futures::FutureExt;
@@ -126,6 +127,7 @@ async fn call(
         Some(gateway) => Instance::new(sandbox, setup, gateway, input),
         None => code.idle.take(sandbox, setup, input),
     };
+    instance.store.data().output.mute_stderr(code.is_noisy.load(Ordering::Relaxed));
     let mut answers = None;
     let ended = {
         let host_call = instance.store.data().host_call.clone();

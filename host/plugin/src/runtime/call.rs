@@ -3,11 +3,13 @@
 use std::panic::AssertUnwindSafe;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use outboxd_base::handler::CallControl;
+use outboxd_core::failure::Contacts;
 use outboxd_core::{Claim, Draft, Outcome, Target};
 use outboxd_egress::{Gateway, SentKeys};
 use tokio_util::sync::CancellationToken;
@@ -23,7 +25,7 @@ use super::host_call::HostCall;
 use super::instance::Instance;
 use super::shared::Sandbox;
 use super::threads::panic_text;
-use super::verdict::{Ended, Evidence, Observations, Verdict, judge};
+use super::verdict::{Ended, Evidence, Observations, Verdict, is_exception, judge};
 use crate::compile::error_chain;
 
 /// The verdict on one call, and the facts that its message's history and the metrics keep.
@@ -36,6 +38,9 @@ pub(crate) struct Report {
     pub(crate) clues: Option<Box<outboxd_core::Clues>>,
     pub(crate) pause_key: Option<Duration>,
     pub(crate) target: Target,
+    pub(crate) contacts: Contacts,
+    /// The call may have changed something outside the relay.
+    pub(crate) had_effects: bool,
     pub(crate) retry_after: Option<Duration>,
     /// The follow-ups of a success.
     pub(crate) published: Vec<Draft>,
@@ -130,6 +135,7 @@ async fn call(
         Some(gateway) => Instance::new(sandbox, setup, gateway, input),
         None => code.idle.take(sandbox, setup, input),
     };
+    instance.store.data().output.mute_stderr(code.is_noisy.load(Ordering::Relaxed));
     let ended = {
         let host_call = instance.store.data().host_call.clone();
         let work = pin!(async {
@@ -243,7 +249,9 @@ pub(super) fn report(
     let call = &state.call;
     state.output.finish();
     let seen = observe(state, checkpoint.has_saved(), allowed);
-    if let Ended::Failed(error) = &ended {
+    if let Ended::Failed(error) = &ended
+        && !is_exception(error, &seen)
+    {
         code.log_backtrace_once(error);
         tracing::debug!("a call failed: {}", call.egress.redactor().redact(&error_chain(error)));
     }
@@ -265,6 +273,8 @@ pub(super) fn report(
         response_excerpt,
         pause_key: call.context.pause_key,
         target: call.egress.target(),
+        contacts: call.egress.take_contacts(),
+        had_effects: seen.had_effects,
         retry_after: call.egress.retry_after(),
         keys,
         cpu: bounds.cpu.spent(),
@@ -279,6 +289,7 @@ pub(super) fn observe(state: &CallState, has_saved: bool, allowed: Duration) -> 
         shortage: state.limiter.shortage,
         refusal: call.egress.refusal(),
         unavailable: call.egress.unavailable(),
+        had_effects: call.egress.had_effects(),
         message_is_to_blame: call.egress.message_is_to_blame(),
         has_asked: call.egress.has_asked() || call.context.pause_key.is_some() || has_saved,
         failure: call.egress.failure(),

@@ -16,6 +16,10 @@ pub(crate) fn exception_first(mut lines: Vec<&str>) -> Vec<&str> {
     ordered
 }
 
+pub(crate) fn starts_with_exception(text: &str) -> bool {
+    text.lines().next().is_some_and(|line| is_exception(line) || is_panic(line))
+}
+
 /// Finds lines such as `TypeError: …` or `shop.NoCustomerError`.
 fn is_exception(line: &str) -> bool {
     let name = line.split(':').next().unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use outboxd_core::{Claim, Outcome, safe_text};
@@ -32,6 +33,8 @@ pub(crate) struct GuestCode {
     pub(crate) idle: IdleInstances,
     /// Gets all messages if the manifest has `[batch]`.
     pub(crate) batch: Option<BatchHandler>,
+    /// Set while it fails on every message. Its stderr then only goes into the messages' errors, not into the log.
+    pub(crate) is_noisy: AtomicBool,
     /// The kinds of failure whose backtrace was logged.
     logged: Mutex<BTreeSet<String>>,
     key_history: Mutex<KeyHistory>,
@@ -82,8 +85,8 @@ impl GuestCode {
             subscriptions: manifest.subscriptions.clone(),
             topics: manifest.topics.clone(),
         };
-        let (idle, logged, key_history) = Default::default();
-        Ok(GuestCode { digest: digest.into(), setup, code, component, idle, batch, logged, key_history })
+        let (idle, is_noisy, logged, key_history) = Default::default();
+        Ok(GuestCode { digest: digest.into(), setup, code, component, idle, batch, is_noisy, logged, key_history })
     }
 
     /// Warns if a delivery attempt sent another idempotency key than the message's last attempt on this relay.

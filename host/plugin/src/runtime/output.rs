@@ -77,6 +77,7 @@ struct State {
     lines_left: u32,
     /// The log budget is exhausted, so nothing more is logged.
     is_spent: bool,
+    is_stderr_muted: bool,
     dropped: u64,
     stdout: Vec<u8>,
     stderr: Vec<u8>,
@@ -91,6 +92,11 @@ impl GuestOutput {
     /// Resets the state for another message. Streams that the guest has kept write to the new state.
     pub(crate) fn renew(&self, facts: CallFacts, limits: &Limits, redactor: Redactor) {
         *self.0.lock() = State::new(facts, limits, redactor);
+    }
+
+    /// Keeps this call's stderr out of the log.
+    pub(crate) fn mute_stderr(&self, is_muted: bool) {
+        self.0.lock().is_stderr_muted = is_muted;
     }
 
     pub(crate) fn stdout(&self) -> GuestStream {
@@ -173,6 +179,7 @@ impl State {
             bytes_left: limits.log_bytes,
             lines_left: limits.log_lines,
             is_spent: false,
+            is_stderr_muted: false,
             dropped: 0,
             stdout: vec![],
             stderr: vec![],
@@ -204,7 +211,7 @@ impl State {
             }
             self.tail.push_back(cut(&text, TAIL_LINE_BYTES_MAX).to_string());
         }
-        if is_logged {
+        if is_logged && !(origin == Origin::Stderr && self.is_stderr_muted) {
             self.lines_left -= 1;
             self.bytes_left -= bytes.len() as u64;
             emit(&self.facts, origin, &text);

@@ -9,6 +9,7 @@ use wasmtime_wasi::I32Exit;
 use super::bindings::outboxd::plugin::messages::Failure;
 use super::buffers::BUFFERED_BYTES_MAX;
 use super::call_state::Interrupt;
+use super::exception::starts_with_exception;
 use super::limiter::Shortage;
 use crate::imports::halt::Halt;
 use crate::limits::Limits;
@@ -36,6 +37,8 @@ pub(crate) struct Observations {
     pub(crate) unavailable: Option<String>,
     /// The guest made a request, saved a checkpoint, or asked to pause its key.
     pub(crate) has_asked: bool,
+    /// The call may have changed something outside the relay.
+    pub(crate) had_effects: bool,
     /// Every refusal was caused by this message, so another message would have succeeded.
     pub(crate) message_is_to_blame: bool,
     /// The last network error.
@@ -53,11 +56,8 @@ pub(crate) enum Evidence {
     /// The plugin itself failed.
     Fault,
     /// It asked for a retry without any external cause, which suggests a wrong setting, a missing secret or a missing
-    /// grant. This counts as a fault with this reason if the version has never succeeded.
+    /// grant. On a version that has never succeeded, this may count as a fault with this reason.
     Unaided(Reason),
-    /// The relay lacked something that the call needed. This parks a version like a fault, so that a backlog waits
-    /// instead of being claimed over and over, but it does not count against a canary.
-    Blocked,
     /// The target, the host or the relay may be at fault.
     None,
 }
@@ -71,11 +71,23 @@ pub(crate) struct Verdict {
 
 /// Decides the outcome. The reason comes from the host's observations, so a guest cannot forge it.
 pub(crate) fn judge(ended: Ended, seen: &Observations, limits: &Limits) -> Verdict {
-    // However the guest reports it, even by cancelling, the message has not had a real attempt.
+    let mut verdict = classify(ended, seen, limits);
+    // A call that had effects uses an attempt, whoever is at fault. Otherwise it could be repeated without end.
+    if let Outcome::Fault { reason, blame, .. } = &mut verdict.outcome
+        && seen.had_effects
+        && *reason != Reason::Interrupted
+    {
+        *blame = Blame::Message;
+    }
+    verdict
+}
+
+fn classify(ended: Ended, seen: &Observations, limits: &Limits) -> Verdict {
+    // However the guest reports it, even by cancelling, the message is not at fault.
     if let Some(why) = &seen.unavailable
         && matches!(ended, Ended::Answered(Err(_)) | Ended::Failed(_) | Ended::TimedOut)
     {
-        return Verdict { evidence: Evidence::Blocked, ..host_fault(Reason::Denied, why.clone()) };
+        return host_fault(Reason::Denied, why.clone());
     }
     match ended {
         Ended::Answered(Ok(())) => Verdict { outcome: Outcome::Success, evidence: Evidence::Success },
@@ -139,25 +151,38 @@ fn failed(error: &wasmtime::Error, seen: &Observations, limits: &Limits) -> Verd
         return host_fault(Reason::Panic, format!("the sandbox has a bug, please report it: {bug}"));
     }
     let what = match (trap, error.downcast_ref::<I32Exit>()) {
+        _ if is_exception(error, seen) => String::new(),
         (_, Some(I32Exit(code))) => format!("called exit({code}) before answering"),
         (Some(trap), _) => format!("{trap}{}", failed_function(error)),
         _ => format!("{}{}", error.root_cause(), failed_function(error)),
     };
+    let and_what = if what.is_empty() { String::new() } else { format!("; {what}") };
     match seen.shortage {
         Some(Shortage::Memory) => {
             let limit = limits.memory >> 20;
             plugin_fault(
                 Reason::Memory,
                 seen,
-                format!("asked for more than its {limit} MiB of memory (limits.memory); {what}"),
+                format!("asked for more than its {limit} MiB of memory (limits.memory){and_what}"),
             )
         }
         Some(Shortage::Table) => {
-            plugin_fault(Reason::Memory, seen, format!("asked for larger tables than any plugin may have; {what}"))
+            plugin_fault(Reason::Memory, seen, format!("asked for larger tables than any plugin may have{and_what}"))
         }
         Some(Shortage::HostMemory) => host_fault(Reason::Overload, what),
         None if seen.refusal.is_some() => plugin_fault(Reason::Denied, seen, what),
         None => plugin_fault(Reason::Trap, seen, what),
+    }
+}
+
+/// Returns whether the guest's language ended the call, after it had printed an exception or a panic. How it did so says
+/// nothing to the plugin's author.
+pub(crate) fn is_exception(error: &wasmtime::Error, seen: &Observations) -> bool {
+    match error.downcast_ref::<I32Exit>() {
+        Some(I32Exit(code)) => *code != 0 && !seen.tail.is_empty(),
+        None => {
+            error.downcast_ref::<Trap>() == Some(&Trap::UnreachableCodeReached) && starts_with_exception(&seen.tail)
+        }
     }
 }
 
@@ -182,7 +207,8 @@ fn without_evidence(outcome: Outcome) -> Verdict {
 
 /// Builds a plugin fault. The end of stderr comes first, since it contains the panic message.
 fn plugin_fault(reason: Reason, seen: &Observations, what: String) -> Verdict {
-    let text = if seen.tail.is_empty() { what } else { format!("{}\n{what}", seen.tail) };
+    let text =
+        if seen.tail.is_empty() || what.is_empty() { what + &seen.tail } else { format!("{}\n{what}", seen.tail) };
     let outcome = Outcome::Fault { reason, error: seen.explain(&text), blame: Blame::Message };
     let is_known = seen.message_is_to_blame && matches!(reason, Reason::Denied | Reason::Trap);
     Verdict { outcome, evidence: if is_known { Evidence::None } else { Evidence::Fault } }
@@ -309,13 +335,28 @@ mod tests {
     }
 
     #[test]
-    fn the_panic_message_comes_first() {
-        let seen =
-            Observations { tail: "thread 'x' panicked at src/lib.rs:3:5:\nboom".into(), ..Observations::default() };
+    fn an_exception_or_a_panic_is_the_whole_error() {
+        for (tail, ended) in [
+            ("thread 'x' panicked at src/lib.rs:3:5:\nboom", trapped(Trap::UnreachableCodeReached)),
+            ("TypeError: no total\n    at handle (crm.ts:4)", Ended::Failed(I32Exit(1).into())),
+        ] {
+            let (reason, error, _) = judged(ended, &Observations { tail: tail.into(), ..Observations::default() });
 
-        let (_, error, _) = judged(trapped(Trap::UnreachableCodeReached), &seen);
+            assert_eq!((reason, &*error), (Reason::Trap, tail));
+        }
+    }
 
-        assert!(error.starts_with("thread 'x' panicked at src/lib.rs:3:5:\nboom\nwasm trap: "), "{error}");
+    #[test]
+    fn a_call_with_effects_uses_an_attempt_unless_the_relay_stopped_it() {
+        let seen = Observations { had_effects: true, unavailable: Some("no token".into()), ..Observations::default() };
+        let blame = |ended| match judge(ended, &seen, &Limits::default()).outcome {
+            Outcome::Fault { blame, .. } => blame,
+            other => panic!("{other:?}"),
+        };
+
+        let blamed = [Ended::TimedOut, Ended::Panicked("bug".into()), Ended::Stopped].map(blame);
+
+        assert_eq!(blamed, [Blame::Message, Blame::Message, Blame::Host]);
     }
 
     #[test]

@@ -9,10 +9,12 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use metrics::counter;
 use outboxd_base::handler::{CallControl, Handled};
+use outboxd_core::failure::Past;
 use outboxd_core::{Bisection, Blame, Claim, Outcome, Reason, Target, one_line};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+use super::called::Called;
 use super::version::Version;
 use crate::runtime::batch::{BatchReport, Judged};
 use crate::runtime::call::Report;
@@ -22,8 +24,9 @@ use crate::runtime::{Evidence, Sandbox};
 /// A message in a batch, whose attempt waits for the response.
 pub(super) struct Member {
     pub(super) claim: Arc<Claim>,
+    pub(super) past: Past,
     pub(super) control: CallControl,
-    pub(super) respond: oneshot::Sender<(Handled, Evidence)>,
+    pub(super) respond: oneshot::Sender<Called>,
     /// The retry of a whole batch that would have used its last attempt. It stands if the search gives up.
     pub(super) last_retry: Option<Box<(Judged, Arc<Report>)>>,
 }
@@ -54,7 +57,7 @@ struct Delivery<'a> {
 impl Delivery<'_> {
     async fn call(&mut self, mut part: Vec<Member>) {
         for stopped in part.extract_if(.., |member| member.control.stop.is_cancelled()) {
-            stopped.release(interrupted().outcome, Evidence::None);
+            stopped.respond(Called::without_call(interrupted().outcome));
         }
         let Some(called) = call_until_stopped(self.sandbox, self.version, &part).await else { return };
         let BatchReport { call, each, needs_split } = match called {
@@ -62,7 +65,7 @@ impl Delivery<'_> {
             Err(error) => {
                 tracing::error!("a batch of {} messages: {error}", part.len());
                 let outcome = Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host };
-                return part.into_iter().for_each(|member| member.release(outcome.clone(), Evidence::None));
+                return part.into_iter().for_each(|member| member.respond(Called::without_call(outcome.clone())));
             }
         };
         let (version, call, count) = (self.version, Arc::new(call), part.len());
@@ -87,7 +90,10 @@ impl Delivery<'_> {
         } else if count > 1 {
             self.split(failed, count);
         } else if let Some((member, judged)) = failed.into_iter().next() {
-            self.bisection.failed_alone();
+            // An exception before any request is cheap, so the search continues past any number of them.
+            if call.had_effects || !matches!(judged.verdict.outcome, Outcome::Fault { reason: Reason::Trap, .. }) {
+                self.bisection.failed_alone();
+            }
             self.isolated.push((member, judged, call));
         }
     }
@@ -99,7 +105,7 @@ impl Delivery<'_> {
             if count == 1 && member.last_retry.is_some() {
                 self.bisection.failed_alone();
                 self.isolated.push((member, judged, call.clone()));
-            } else if count > 1 && member.claim.attempt.0 >= self.version.manifest.retry.max_attempts {
+            } else if count > 1 && self.version.manifest.retry.is_final(member.claim.attempt) {
                 member.last_retry = Some(Box::new((judged.clone(), call.clone())));
                 last_attempts.push((member, judged));
             } else {
@@ -122,7 +128,7 @@ impl Delivery<'_> {
 
     fn finish(self) {
         let Delivery { version, bisection, isolated, has_succeeded, .. } = self;
-        let last = isolated.last().map(|(_, judged, _)| judged.verdict.clone());
+        let last = isolated.last().map(|(_, judged, call)| (judged.verdict.clone(), call.clone()));
         for (member, judged, call) in isolated {
             if has_succeeded {
                 // Bad messages that were collected together are not a run of faults.
@@ -130,17 +136,22 @@ impl Delivery<'_> {
             }
             member.record(version, judged, &call, 1);
         }
-        let Some(last) = last else { return };
+        let Some((last, call)) = last else { return };
         let cause = last.outcome.parts().1.unwrap_or_default();
         let error = format!("its batch failed, and so did three other messages of it alone; the last one: {cause}");
         let reason = if let Outcome::Fault { reason, .. } = last.outcome { reason } else { Reason::Retry };
-        let outcome = Outcome::Fault { reason, error, blame: Blame::Plugin };
         for mut member in bisection.abandoned() {
-            match member.last_retry.take().map(|retry| *retry) {
-                Some((judged, call)) => member.record(version, judged, &call, 1),
-                // They share the evidence, or a canary would count them as calls that went well.
-                None => member.release(outcome.clone(), last.evidence),
+            if let Some((judged, call)) = member.last_retry.take().map(|retry| *retry) {
+                member.record(version, judged, &call, 1);
+                continue;
             }
+            // They may have been sent, which uses an attempt. Only a call with one message may use its final one.
+            let is_counted = call.had_effects && !version.manifest.retry.is_final(member.claim.attempt);
+            let blame = if is_counted { Blame::Message } else { Blame::Plugin };
+            let outcome = Outcome::Fault { reason, error: error.clone(), blame };
+            let handled = Handled { digest: Some(version.digest().clone()), ..Handled::new(outcome) };
+            // They share the evidence, or a canary would count them as calls that went well.
+            member.respond(Called { handled, evidence: last.evidence, contacts: call.contacts.clone() });
         }
     }
 }
@@ -189,14 +200,13 @@ impl Member {
             clues,
             target: if is_concerned { call.target } else { Target::Answered },
             retry_after: call.retry_after,
-            ..Handled::new(version.record(verdict, self.claim.message.id))
+            ..Handled::new(version.record(verdict, call, &self.claim, &self.past))
         };
-        // The attempt is gone only if the relay is.
-        self.respond.send((handled, evidence)).ok();
+        self.respond(Called { handled, evidence, contacts: call.contacts.clone() });
     }
 
-    /// Responds with an outcome that uses no attempt.
-    fn release(self, outcome: Outcome, evidence: Evidence) {
-        self.respond.send((Handled::new(outcome), evidence)).ok();
+    fn respond(self, called: Called) {
+        // The attempt is gone only if the relay is.
+        self.respond.send(called).ok();
     }
 }

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use outboxd_base::handler::{CallControl, Handled, Handler};
+use outboxd_core::failure::{Contacts, Past};
 use outboxd_core::{Blame, Claim, Outcome};
 use tokio::runtime::Handle;
 
+use super::called::Called;
 use super::canary_progress::{CanaryProgress, Decision};
 use super::guest::Guest;
 use super::version::Version;
@@ -33,11 +35,15 @@ pub(super) struct CanaryHandler {
 #[async_trait]
 impl Handler for CanaryHandler {
     async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
+        self.attempt(claim, &Past::default(), call).await.0
+    }
+
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, Contacts) {
         let id = claim.message.id;
         if !self.canary.trial.takes(id, fastrand::f64()) {
-            return self.stable.handle(claim, call).await;
+            return self.stable.attempt(claim, past, call).await;
         }
-        let (mut handled, evidence) = self.candidate.call(claim, call).await;
+        let Called { mut handled, evidence, contacts } = self.candidate.call(claim, past, call).await;
         if let Outcome::Fault { blame, .. } = &mut handled.outcome
             && evidence == Evidence::Fault
         {
@@ -49,7 +55,7 @@ impl Handler for CanaryHandler {
             let end = self.end.clone();
             tokio::task::spawn_blocking(move || end(decision));
         }
-        handled
+        (handled, contacts)
     }
 
     fn threads(&self) -> Option<Handle> {

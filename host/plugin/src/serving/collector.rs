@@ -6,18 +6,24 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use outboxd_base::handler::{CallControl, Handled};
+use outboxd_base::handler::CallControl;
+use outboxd_core::failure::{Past, retry_slots};
 use outboxd_core::{BatchLimits, Blame, Claim, Outcome, Reason};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::batch_delivery::{Member, deliver};
+use super::called::Called;
 use super::version::Version;
-use crate::runtime::{Evidence, Sandbox};
+use crate::runtime::Sandbox;
 
-/// The name of an outbox. A batch never mixes outboxes.
-type Outbox = Option<Arc<str>>;
+/// What the messages of a batch have in common. Retries stay apart, since they may be what makes a call fail or hang.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Kind {
+    outbox: Option<Arc<str>>,
+    is_retry: bool,
+}
 
 /// The open batches of one plugin version.
 pub(super) struct Collector {
@@ -26,9 +32,11 @@ pub(super) struct Collector {
     limits: BatchLimits,
     /// One permit per concurrent call.
     calls: Semaphore,
+    /// One permit per concurrent call with retries. They leave some calls for first attempts.
+    retry_calls: Semaphore,
     /// One call never waits for other plugins.
     first_call: Semaphore,
-    open: Mutex<HashMap<Outbox, Arc<Batch>>>,
+    open: Mutex<HashMap<Kind, Arc<Batch>>>,
 }
 
 #[derive(Default)]
@@ -49,35 +57,37 @@ impl Collector {
             version: version.clone(),
             limits,
             calls,
+            retry_calls: Semaphore::new(retry_slots(handler.concurrency)),
             first_call: Semaphore::new(1),
             open: Mutex::default(),
         }))
     }
 
     /// Delivers a message as part of a batch.
-    pub(super) async fn call(self: &Arc<Self>, claim: &Arc<Claim>, control: CallControl) -> (Handled, Evidence) {
+    pub(super) async fn call(self: &Arc<Self>, claim: &Arc<Claim>, past: &Past, control: CallControl) -> Called {
         let (respond, response) = oneshot::channel();
-        self.join(Member { claim: claim.clone(), control, respond, last_retry: None });
+        self.join(Member { claim: claim.clone(), past: past.clone(), control, respond, last_retry: None });
         response.await.unwrap_or_else(|_| {
             let error = "outboxd itself failed during a batch, please report it".into();
-            (Handled::new(Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host }), Evidence::None)
+            Called::without_call(Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host })
         })
     }
 
     fn join(self: &Arc<Self>, member: Member) {
-        let (outbox, size) = (member.control.outbox.clone(), member.claim.message.bytes());
+        let kind = Kind { outbox: member.control.outbox.clone(), is_retry: member.past.is_retry };
+        let size = member.claim.message.bytes();
         let mut open = self.open.lock();
-        let close = |open: &mut HashMap<Outbox, Arc<Batch>>| {
-            if let Some(batch) = open.remove(&outbox) {
+        let close = |open: &mut HashMap<Kind, Arc<Batch>>| {
+            if let Some(batch) = open.remove(&kind) {
                 batch.ready.notify_one();
             }
         };
-        if open.get(&outbox).is_some_and(|batch| batch.members.lock().1 + size > self.limits.bytes) {
+        if open.get(&kind).is_some_and(|batch| batch.members.lock().1 + size > self.limits.bytes) {
             close(&mut open);
         }
-        let batch = open.entry(outbox.clone()).or_insert_with(|| {
+        let batch = open.entry(kind.clone()).or_insert_with(|| {
             let (batch, wait) = (Arc::<Batch>::default(), member.control.batch_wait.clone());
-            self.sandbox.threads().spawn(self.clone().run(outbox.clone(), batch.clone(), wait));
+            self.sandbox.threads().spawn(self.clone().run(kind.clone(), batch.clone(), wait));
             batch
         });
         if member.control.batch_wait.is_none() {
@@ -97,10 +107,11 @@ impl Collector {
 
     /// Delivers a batch once it is full or has waited long enough. It keeps growing until a call is free. `wait` is its
     /// first member's [`CallControl::batch_wait`].
-    async fn run(self: Arc<Self>, outbox: Outbox, batch: Arc<Batch>, wait: Option<CancellationToken>) {
+    async fn run(self: Arc<Self>, kind: Kind, batch: Arc<Batch>, wait: Option<CancellationToken>) {
         if let Some(wait) = wait {
             wait.run_until_cancelled(tokio::time::timeout(self.limits.wait, batch.ready.notified())).await;
         }
+        let _retry_call = if kind.is_retry { Some(self.retry_calls.acquire().await) } else { None };
         let _call = self.calls.acquire().await;
         let _instance = tokio::select! {
             biased;
@@ -109,8 +120,8 @@ impl Collector {
         };
         let members = {
             let mut open = self.open.lock();
-            if open.get(&outbox).is_some_and(|open| Arc::ptr_eq(open, &batch)) {
-                open.remove(&outbox);
+            if open.get(&kind).is_some_and(|open| Arc::ptr_eq(open, &batch)) {
+                open.remove(&kind);
             }
             std::mem::take(&mut batch.members.lock().0)
         };

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use outboxd_base::handler::{CallControl, Handled, Handler};
+use outboxd_core::failure::{Contacts, Past};
 use outboxd_core::{Blame, Claim, FollowUp, Outcome, Reason};
 use tokio::runtime::Handle;
 
+use super::called::Called;
 use super::collector::Collector;
 use super::version::Version;
-use crate::runtime::{Evidence, Sandbox};
+use crate::runtime::Sandbox;
 
 /// A plugin version, with the sandbox that runs it.
 pub(crate) struct Guest {
@@ -22,7 +24,12 @@ pub(crate) struct Guest {
 #[async_trait]
 impl Handler for Guest {
     async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
-        self.call(claim, call).await.0
+        self.attempt(claim, &Past::default(), call).await.0
+    }
+
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, Contacts) {
+        let Called { handled, contacts, .. } = self.call(claim, past, call).await;
+        (handled, contacts)
     }
 
     fn threads(&self) -> Option<Handle> {
@@ -35,10 +42,13 @@ impl Guest {
         Guest { collector: Collector::new(&sandbox, &version), sandbox, version }
     }
 
-    /// Calls the plugin with one message. The evidence concerns only this call.
-    pub(super) async fn call(&self, claim: &Arc<Claim>, call: CallControl) -> (Handled, Evidence) {
+    /// Calls the plugin with one message.
+    pub(super) async fn call(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> Called {
+        if let Err(paced) = self.version.admit(claim) {
+            return Called::without_call(paced);
+        }
         if let Some(collector) = &self.collector {
-            return collector.call(claim, call).await;
+            return collector.call(claim, past, call).await;
         }
         let called = self.version.code.call(&self.sandbox, claim.clone(), call, None).await;
         let digest = Some(self.version.digest().clone());
@@ -48,7 +58,7 @@ impl Guest {
                 self.version.code.compare_keys(claim, &report.keys, &report.verdict.outcome);
                 let evidence = report.verdict.evidence;
                 let handled = Handled {
-                    outcome: self.version.record(report.verdict, claim.message.id),
+                    outcome: self.version.record(report.verdict.clone(), &report, claim, past),
                     digest,
                     http_status: report.http_status,
                     response_excerpt: report.response_excerpt,
@@ -59,12 +69,14 @@ impl Guest {
                     follow_ups: report.published.into_iter().map(FollowUp::New).collect(),
                     has_checkpoint: report.saved.is_some(),
                 };
-                (handled, evidence)
+                Called { handled, evidence, contacts: report.contacts }
             }
             Err(error) => {
                 tracing::error!(message.id = %claim.message.id, "message {}: {error}", claim.message.id);
                 let outcome = Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host };
-                (Handled { digest, ..Handled::new(outcome) }, Evidence::None)
+                let mut called = Called::without_call(outcome);
+                called.handled.digest = digest;
+                called
             }
         }
     }

@@ -7,6 +7,7 @@
 //! [`endpoints`].
 
 mod batch_delivery;
+mod called;
 mod canary;
 mod canary_progress;
 mod collector;

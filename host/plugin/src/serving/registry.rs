@@ -1,6 +1,6 @@
 //! Holds the set of running plugins, and routes topics to them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -63,6 +63,10 @@ pub(crate) struct PluginSet {
 }
 
 impl PluginSet {
+    fn owner(&self, topic: &str) -> Option<&Arc<Plugin>> {
+        self.plugins.iter().find(|plugin| plugin.version.manifest.topics.iter().any(|pattern| pattern.matches(topic)))
+    }
+
     pub(crate) fn find(&self, name: &str) -> Option<&Arc<Plugin>> {
         self.plugins.iter().find(|plugin| &*plugin.version.name == name)
     }
@@ -222,9 +226,7 @@ impl Handlers for Registry {
         {
             return Some(route);
         }
-        let serves =
-            |plugin: &&Arc<Plugin>| plugin.version.manifest.topics.iter().any(|pattern| pattern.matches(topic));
-        let Some(plugin) = set.plugins.iter().find(serves) else { return self.fan_out_route(topic, &set) };
+        let Some(plugin) = set.owner(topic) else { return self.fan_out_route(topic, &set) };
         if is_disowned(&plugin.version.name, topic, &self.declared.load()) {
             return None;
         }
@@ -234,12 +236,13 @@ impl Handlers for Registry {
             (false, true) => return None,
             _ => {}
         }
+        let is_throttled = plugin.version.is_throttled();
         Some(Route {
             plugin: plugin.version.name.clone(),
             handler: plugin.handler.clone(),
             policy: plugin.policy.clone(),
-            concurrency: plugin.concurrency,
-            batch: plugin.batch(),
+            concurrency: if is_throttled { 1 } else { plugin.concurrency },
+            batch: plugin.batch().filter(|_| !is_throttled),
             order: plugin.version.manifest.order,
             spacing: plugin.version.manifest.spacing,
             rate: plugin.version.manifest.rate,
@@ -253,6 +256,20 @@ impl Handlers for Registry {
             .iter()
             .any(|plugin| plugin.subscriptions().next().is_some() || plugin.version.manifest.endpoints.is_some());
         plugins.len() + usize::from(has_fan_out)
+    }
+
+    fn digest(&self, topic: &str) -> Option<Arc<str>> {
+        Some(self.set.load().owner(topic)?.version.digest().clone())
+    }
+
+    /// A message that dies before its fan-out is lost to every subscriber.
+    fn dead_letter_topics(&self, topic: &str) -> Vec<String> {
+        let set = self.set.load();
+        let subscribers =
+            set.plugins.iter().filter(|plugin| plugin.subscriptions().any(|wanted| wanted.matches(topic)));
+        let plugins = set.owner(topic).map_or_else(|| subscribers.collect(), |owner| vec![owner]);
+        let topics = plugins.into_iter().filter_map(|plugin| plugin.version.dead_letter_topic.clone());
+        Vec::from_iter(BTreeSet::from_iter(topics))
     }
 
     fn routing(&self) -> Vec<outboxd_core::Routing> {

@@ -5,17 +5,21 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use outboxd_core::{Admission, Blame, Health, MessageId, Outcome};
+use outboxd_core::failure::{Fault, Past};
+use outboxd_core::{Admission, Blame, Claim, Health, Outcome, Reason, Target};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::usage::Usage;
 use crate::manifest::Manifest;
+use crate::runtime::call::Report;
 use crate::runtime::{Evidence, GuestCode, Verdict};
 
 /// A plugin version that is ready to be called.
 pub(crate) struct Version {
     pub(crate) name: Arc<str>,
     pub(crate) manifest: Manifest,
+    /// The manifest's `retry.dead_letter_topic`.
+    pub(crate) dead_letter_topic: Option<String>,
     pub(crate) code: Arc<GuestCode>,
     /// The digest of the previous version, which an operator needs for a rollback.
     pub(crate) previous: OnceLock<Arc<str>>,
@@ -33,10 +37,16 @@ pub(crate) struct Stats {
 }
 
 impl Version {
-    pub(crate) fn new(name: &str, manifest: Manifest, code: Arc<GuestCode>) -> Version {
+    pub(crate) fn new(
+        name: &str,
+        manifest: Manifest,
+        dead_letter_topic: Option<String>,
+        code: Arc<GuestCode>,
+    ) -> Version {
         Version {
             name: name.into(),
             manifest,
+            dead_letter_topic,
             code,
             previous: OnceLock::new(),
             stats: Stats::default(),
@@ -49,61 +59,73 @@ impl Version {
         &self.code.digest
     }
 
-    /// Records a call's verdict, and decides whether a fault is the plugin's or the message's.
-    pub(super) fn record(&self, verdict: Verdict, message: MessageId) -> Outcome {
-        self.stats.calls.fetch_add(1, Ordering::Relaxed);
-        let mut outcome = verdict.outcome;
-        let evidence = match verdict.evidence {
-            Evidence::Unaided(_) if self.health().has_succeeded() => Evidence::None,
-            Evidence::Unaided(reason) => {
-                if let Outcome::Retry { error, .. } = outcome {
-                    outcome = Outcome::Fault { reason, error, blame: Blame::Message };
-                }
-                Evidence::Fault
-            }
-            evidence => evidence,
-        };
-        match evidence {
-            Evidence::Success => self.health().succeeded(),
-            Evidence::Fault => {
-                self.stats.faults.fetch_add(1, Ordering::Relaxed);
-                let was_parked = self.health().is_parked();
-                let judged = self.health().faulted(message, Instant::now());
-                if let Outcome::Fault { reason, error, blame } = &mut outcome {
-                    *blame = judged;
-                    self.stats.note(error);
-                    if judged == Blame::Plugin && !was_parked {
-                        let previous =
-                            self.previous.get().map(|digest| format!(" (previous version {})", &digest[..12]));
-                        tracing::warn!(plugin = %self.name, digest = %self.digest(), reason = %reason,
-                            "plugin {}{} keeps failing; its topics are parked and use no attempts: {error}",
-                            self.name, previous.unwrap_or_default());
-                    }
-                }
-            }
-            Evidence::Blocked => self.record_blocked(&outcome, message),
-            Evidence::Unaided(_) | Evidence::None => match &outcome {
-                Outcome::Retry { error, .. } | Outcome::Cancel { error } | Outcome::Fault { error, .. } => {
-                    self.stats.note(error)
-                }
-                Outcome::Success | Outcome::Refused { .. } => {}
-            },
+    /// Releases a message instead of calling the plugin, if this is its final attempt and those are paced.
+    pub(super) fn admit(&self, claim: &Claim) -> Result<(), Outcome> {
+        if !self.manifest.retry.is_final(claim.attempt) || self.health().admits_final_attempt(Instant::now()) {
+            return Ok(());
         }
-        outcome
+        let error =
+            "its plugin keeps failing after it has sent something, so final attempts start one per second".into();
+        Err(Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Plugin })
     }
 
-    fn record_blocked(&self, outcome: &Outcome, message: MessageId) {
-        let error = outcome.parts().1.unwrap_or_default();
-        self.stats.note(error);
-        let was_parked = self.is_parked();
-        if self.health().faulted(message, Instant::now()) == Blame::Plugin && !was_parked {
-            tracing::warn!(plugin = %self.name, "plugin {} cannot send; its topics are parked and use no attempts: {error}", self.name);
+    /// Records the verdict on one message of a call, and decides whether a fault is the plugin's or the message's.
+    pub(super) fn record(&self, verdict: Verdict, call: &Report, claim: &Claim, past: &Past) -> Outcome {
+        self.stats.calls.fetch_add(1, Ordering::Relaxed);
+        let Verdict { outcome, evidence } = verdict;
+        if let Outcome::Retry { error, .. } | Outcome::Cancel { error } | Outcome::Fault { error, .. } = &outcome {
+            self.stats.note(error);
+        }
+        let (reason, error) = match (evidence, outcome) {
+            (Evidence::Fault, Outcome::Fault { reason, error, .. }) => (reason, error),
+            (Evidence::Unaided(reason), Outcome::Retry { error, .. }) if self.suspects(reason, claim, past) => {
+                (reason, error)
+            }
+            (evidence, outcome) => {
+                if evidence == Evidence::Success {
+                    self.record_success();
+                }
+                return outcome;
+            }
+        };
+        self.stats.faults.fetch_add(1, Ordering::Relaxed);
+        let fault = Fault {
+            message: claim.message.id,
+            is_new_message: past.is_new_to(self.digest()),
+            had_effects: call.had_effects,
+            target_failed: call.target == Target::Failed || call.http_status.is_some_and(|status| status >= 400),
+            exhausted: matches!(reason, Reason::Cpu | Reason::Memory).then_some(call.cpu),
+        };
+        let mut health = self.health();
+        let was_parked = health.is_parked();
+        let blame = health.record(fault, Instant::now());
+        self.code.is_noisy.store(health.is_noisy(), Ordering::Relaxed);
+        if health.is_parked() && !was_parked {
+            let previous = self.previous.get().map(|digest| format!(" (previous version {})", &digest[..12]));
+            tracing::warn!(plugin = %self.name, digest = %self.digest(), reason = %reason,
+                "plugin {}{} is parked until it delivers a message; failures that sent nothing use no attempts: {error}",
+                self.name, previous.unwrap_or_default());
+        }
+        Outcome::Fault { reason, error, blame }
+    }
+
+    /// Returns whether a retry without an external cause counts as a fault.
+    fn suspects(&self, reason: Reason, claim: &Claim, past: &Past) -> bool {
+        match reason {
+            Reason::Denied => !self.health().has_succeeded(),
+            _ => self.health().suspects_retry(!past.is_retry, self.manifest.retry.is_final(claim.attempt)),
         }
     }
 
     /// Counts a success for the version's health, such as a passed test case.
     pub(crate) fn record_success(&self) {
-        self.health().succeeded();
+        let mut health = self.health();
+        health.succeeded();
+        self.code.is_noisy.store(false, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_throttled(&self) -> bool {
+        self.health().is_throttled()
     }
 
     pub(crate) fn admission(&self) -> Admission {

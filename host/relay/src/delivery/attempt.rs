@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use outboxd_base::endpoints::Endpoints;
 use outboxd_base::handler::{CallControl, Handled, Handlers, Route};
+use outboxd_core::failure::{Conclusion, Contacts, Ended, Outage, Outages, Past};
 use outboxd_core::{
-    AttemptRecord, Blame, Called, Claim, Held, Jitter, Order, Outcome, Reason, Rest, RestCause, RetryPolicy,
-    Settlement, Transition, admit, decide, one_line, rest,
+    AttemptRecord, Blame, Claim, Held, Jitter, Order, Outcome, Reason, RetryPolicy, Settlement, Transition, admit,
+    one_line,
 };
-use outboxd_store::OutboxStore;
+use outboxd_store::{Note, OutboxStore};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -18,12 +20,14 @@ use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::{Instrument as _, Span};
 
+use super::batch::{Holds, PendingResult, Slot};
 use super::checkpoints::LeasedCheckpoints;
 use super::leases::{FinalLease, HeldLease, Leases};
 use super::plugins::{Plugins, Worker};
-use super::publishing::{FollowUpBuffer, Publishing};
+use super::publishing::{FollowUpBuffer, Publishing, dead_letter_events};
+use super::recovery::{Recovery, now};
 use super::results::{FLUSH_AT, FLUSH_AT_KEYED, FLUSH_IMMEDIATELY, Results};
-use super::writer::PendingResult;
+use super::retries::{HeldRetry, RetryCounts};
 
 pub const STOPPED: &str = "the relay stopped before its turn came";
 
@@ -42,6 +46,10 @@ pub struct Attempts {
     pub leases: Arc<Leases>,
     pub results: Results,
     pub follow_ups: FollowUpBuffer,
+    pub outages: Arc<Mutex<Outages>>,
+    pub retries: Arc<RetryCounts>,
+    /// `None` if nothing would wake a message early. No retry is slowed then.
+    pub recovery: Option<Arc<Recovery>>,
     /// The relay's runtime, as opposed to the one that runs plugins.
     pub threads: Handle,
     pub draw_jitter: DrawJitter,
@@ -83,7 +91,7 @@ impl Attempts {
             Ok(route) => self.call(&leased, route).await,
             Err(later) => Attempted::not_called(later),
         };
-        let was_called = attempted.took.is_some();
+        let was_called = attempted.called.is_some();
         if !attempted.handled.follow_ups.is_empty() {
             let bytes = FollowUpBuffer::bytes(&attempted.handled.follow_ups, &leased.claim.message);
             attempted.room = match self.follow_ups.try_take(bytes) {
@@ -111,7 +119,7 @@ impl Attempts {
             true => Attempted::not_called(host_fault(Reason::Interrupted, STOPPED.into())),
             false => self.call(&leased, route).await,
         };
-        let was_called = attempted.took.is_some();
+        let was_called = attempted.called.is_some();
         self.finish_when_buffered(leased, attempted, Some(worker));
         was_called
     }
@@ -144,7 +152,7 @@ impl Attempts {
 
     /// Calls the plugin. Every failure is returned as an outcome.
     async fn call(&self, leased: &Leased, route: Route) -> Attempted {
-        let Leased { claim, lease, .. } = leased;
+        let Leased { claim, past, lease, .. } = leased;
         if let Err(refused) = admit(claim, &route.policy, self.max_lapses) {
             return Attempted { policy: route.policy, ..Attempted::not_called(refused) };
         }
@@ -160,8 +168,8 @@ impl Attempts {
             threads: self.threads.clone(),
             began: Held { id: claim.message.id, lease_id: claim.lease_id },
         });
-        // Probes and crash suspects come one at a time. A route without batches may lead to a canary with them.
-        let can_fill_batch = route.batch.is_some() && !route.is_parked() && leased.suspect_permit.is_none();
+        // Crash suspects come one at a time. A route without batches may lead to a canary with them.
+        let can_fill_batch = route.batch.is_some() && leased.suspect_permit.is_none();
         let call = CallControl {
             stop: lease.stop.clone(),
             checkpoints: Some(checkpoints),
@@ -170,9 +178,10 @@ impl Attempts {
             recipient: None,
             batch_wait: can_fill_batch.then(|| self.stopping.clone()),
         };
-        let handled = route.handler.handle(claim, call).await;
-        let took = Some(started.elapsed());
-        Attempted { handled, took, policy: route.policy, spacing: route.spacing, room: None }
+        let (handled, contacts) = route.handler.attempt(claim, past, call).await;
+        let took = started.elapsed();
+        let called = Some((route.plugin, contacts));
+        Attempted { handled, called, took, policy: route.policy, spacing: route.spacing, room: None }
     }
 
     /// Decides the message's transition and submits it for writing. Submits nothing if the lease was lost.
@@ -183,28 +192,35 @@ impl Attempts {
         buffer_slot: OwnedSemaphorePermit,
         worker: Option<&Worker<Leased>>,
     ) {
-        let Leased { claim, requested_at, lease, suspect_permit, _running, .. } = leased;
+        let Leased { claim, past, requested_at, lease, suspect_permit, _running, .. } = leased;
         let FinalLease::Trusted { until, lease_id, attempt } = lease.stop_renewing() else { return };
-        let Attempted { handled, took, policy, spacing, room } = attempted;
-        let took = took.unwrap_or_default();
-        let called = Called {
+        let Attempted { handled, called, took, policy, spacing, room } = attempted;
+        let ended = Ended {
+            claim: &claim,
+            past: &past,
+            attempt,
+            policy: &policy,
+            spacing,
             outcome: &handled.outcome,
+            cause: called.as_ref().map(|(_, contacts)| contacts.cause()).unwrap_or_default(),
             target: handled.target,
-            asked: handled.pause_key,
-            failures: claim.key_failures,
+            has_error_response: handled.http_status.is_some_and(|status| status >= 500),
+            retry_after: handled.retry_after,
+            pause_key: handled.pause_key,
             took,
         };
-        let rest = match claim.message.key {
-            Some(_) => rest(claim.order, &called, &policy, spacing, (self.draw_jitter)()),
-            None => Rest::default(),
+        let outage = called.map(|(plugin, contacts)| self.observe(&plugin, &contacts, &ended)).unwrap_or_default();
+        let Conclusion { transition, rest, wait } = ended.conclude(outage.lasted, &*self.draw_jitter);
+        report(&claim, &transition, requested_at, outage.is_noisy);
+        let dead_letter_topics = || self.handlers.dead_letter_topics(&claim.message.topic);
+        let note = match (wait, &transition) {
+            (Some(wait), _) => {
+                self.recovery.iter().for_each(|recovery| recovery.add(&claim.message.topic, &wait));
+                Some(Note::Wait(wait))
+            }
+            (None, Transition::Dead { .. }) => dead_letter_events(&dead_letter_topics(), &claim.message, &transition),
+            (None, _) => None,
         };
-        // If `Retry-After` paused the key, the message needs no delay of its own. That lets an operator resume it
-        // early.
-        let rests = rest.cause == Some(RestCause::RetryAfter);
-        let retry_after = handled.retry_after.map(|time| if rests { Duration::ZERO } else { time });
-        let transition = decide(handled.outcome, retry_after, attempt, &policy, (self.draw_jitter)());
-        let transition = claim.order.after_rest(transition, rest.time);
-        report(&claim, &transition, requested_at);
         let record = AttemptRecord {
             attempt,
             took,
@@ -217,16 +233,36 @@ impl Attempts {
         let settlement =
             Settlement { lease_id, rest, record, follow_ups, has_checkpoint, ..Settlement::of(&claim, transition) };
         let room = room.filter(|_| !settlement.published().is_empty());
-        let publishing = room.map(|room| Publishing { _room: room, policy, jitter: (self.draw_jitter)() });
-        let (give_up_at, flush_at) = (until + self.settle_grace, flush_at(claim.order, worker));
-        self.results.submit(PendingResult {
-            settlement,
-            give_up_at,
-            buffer_slot,
-            suspect_permit,
-            publishing,
-            flush_at,
+        let if_dead = || policy.is_final(attempt).then(|| (claim.clone(), dead_letter_topics()));
+        let publishing = room.is_some().then(|| Publishing {
+            room,
+            policy: policy.clone(),
+            jitter: (self.draw_jitter)(),
+            if_dead: if_dead(),
         });
+        let slot = Slot::Buffer { _permit: buffer_slot };
+        let holds = Holds { give_up_at: until + self.settle_grace, slot, _suspect_permit: suspect_permit, publishing };
+        self.results.submit(PendingResult { settlement, note, holds, flush_at: flush_at(claim.order, worker) });
+    }
+
+    /// Records what a call shows about its plugin's dependencies, and logs the start and the end of an outage.
+    fn observe(&self, plugin: &Arc<str>, contacts: &Contacts, ended: &Ended) -> Outage {
+        if *ended.outcome == Outcome::Success {
+            let lasted = self.outages.lock().succeeded(plugin, contacts, now());
+            if let Some(seconds) = lasted.map(|lasted| lasted.as_secs()) {
+                tracing::info!(%plugin, "plugin {plugin} delivers again after {seconds} s; retrying the messages that failed");
+            }
+        }
+        if !ended.is_failure() {
+            return Outage::default();
+        }
+        let outage = self.outages.lock().failed(plugin, ended.cause, !ended.past.is_retry, now());
+        let outage = if self.recovery.is_some() { outage } else { Outage::default() };
+        if outage.is_new {
+            let error = one_line(ended.outcome.parts().1.unwrap_or_default(), 300);
+            tracing::warn!(%plugin, "plugin {plugin}: many messages in a row have failed; their retries are slowed until one succeeds: {error}");
+        }
+        outage
     }
 }
 
@@ -235,19 +271,22 @@ pub struct Leased {
     /// The outbox that it came from.
     pub attempts: Arc<Attempts>,
     pub claim: Arc<Claim>,
+    pub past: Past,
     pub requested_at: Instant,
     pub lease: HeldLease,
     pub suspect_permit: Option<OwnedSemaphorePermit>,
     /// Set if it has already waited for a slot in the result buffer.
     pub buffer_slot: Option<OwnedSemaphorePermit>,
     pub _running: TaskTrackerToken,
+    pub _retry: Option<HeldRetry>,
 }
 
 /// The outcome of an attempt, with the policy that turns it into a transition.
 struct Attempted {
     handled: Handled,
-    /// How long the call took, or `None` if no plugin was called.
-    took: Option<Duration>,
+    /// The plugin that was called, if any, and what its call has used.
+    called: Option<(Arc<str>, Contacts)>,
+    took: Duration,
     policy: Arc<RetryPolicy>,
     spacing: Duration,
     /// The buffer space reserved for its follow-ups, if it has any.
@@ -257,7 +296,14 @@ struct Attempted {
 impl Attempted {
     fn not_called(outcome: Outcome) -> Self {
         let policy = RetryPolicy::default().into();
-        Attempted { handled: Handled::new(outcome), took: None, policy, spacing: Duration::ZERO, room: None }
+        Attempted {
+            handled: Handled::new(outcome),
+            called: None,
+            took: Duration::ZERO,
+            policy,
+            spacing: Duration::ZERO,
+            room: None,
+        }
     }
 }
 
@@ -278,11 +324,15 @@ pub fn host_fault(reason: Reason, error: String) -> Outcome {
     Outcome::Fault { reason, error, blame: Blame::Host }
 }
 
-fn report(claim: &Claim, transition: &Transition, requested_at: Instant) {
+/// Logs a transition. Retries are logged only at the debug level while they would flood the log.
+fn report(claim: &Claim, transition: &Transition, requested_at: Instant, is_noisy: bool) {
     let (id, topic, attempt) = (claim.message.id, &*claim.message.topic, claim.attempt.0);
     match transition {
         Transition::Delivered => {
             tracing::debug!(message.id = %id, topic, attempt, "message {id} was delivered in {} ms", requested_at.elapsed().as_millis());
+        }
+        Transition::Pending { reason, error, .. } | Transition::Released { reason, error, .. } if is_noisy => {
+            tracing::debug!(message.id = %id, topic, attempt, reason = %reason, "message {id} failed too: {reason}: {}", one_line(error, 300));
         }
         Transition::Pending { after, reason, error } => {
             let (after, error) = (after.as_secs_f64(), one_line(error, 300));

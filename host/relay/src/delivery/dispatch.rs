@@ -8,15 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_base::handler::Route;
-use outboxd_core::{Claim, Outcome, Reason, RetryPolicy, Settlement, Transition};
+use outboxd_core::failure::Past;
+use outboxd_core::{Admission, Claim, Outcome, Reason, RetryPolicy, Settlement, Transition};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument as _;
 
 use super::attempt::{Attempts, Leased, STOPPED, host_fault};
+use super::batch::{Holds, PendingResult, Slot};
 use super::plugins::{Added, Reservation, Worker};
 use super::results::FLUSH_AT;
-use super::writer::PendingResult;
 
 /// A prefetched message is released if its call has not started within this time.
 const QUEUE_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -26,13 +27,13 @@ impl Attempts {
     /// released.
     pub async fn start(
         self: &Arc<Self>,
-        claims: Vec<Claim>,
+        claims: impl Iterator<Item = (Claim, Past)>,
         requested_at: Instant,
         mut slots: Reservation<'_, Leased>,
     ) {
-        let claims = claims.into_iter().filter(|claim| !self.leases.adopt(claim, requested_at));
+        let claims = claims.filter(|(claim, _)| !self.leases.adopt(claim, requested_at));
         let (mut suspects, others): (Vec<_>, Vec<_>) =
-            claims.partition(|claim| claim.lapses.saturating_add(1) == self.max_lapses);
+            claims.partition(|(claim, _)| claim.lapses.saturating_add(1) == self.max_lapses);
         let mut routes = HashMap::new();
         for claim in others {
             self.start_one(claim, &mut routes, requested_at, None);
@@ -60,21 +61,17 @@ impl Attempts {
 
     async fn release_later(&self, settlements: Vec<Settlement>, requested_at: Instant) {
         for settlement in settlements {
-            self.results.submit(PendingResult {
-                settlement,
-                give_up_at: requested_at + self.settle_grace,
-                buffer_slot: self.results.buffer_slot().await,
-                suspect_permit: None,
-                publishing: None,
-                flush_at: FLUSH_AT,
-            });
+            let (give_up_at, slot) =
+                (requested_at + self.settle_grace, Slot::Buffer { _permit: self.results.buffer_slot().await });
+            let holds = Holds { give_up_at, slot, _suspect_permit: None, publishing: None };
+            self.results.submit(PendingResult { settlement, note: None, holds, flush_at: FLUSH_AT });
         }
     }
 
     /// Starts the attempt of one claim. `routes` caches the route of each topic.
     fn start_one(
         self: &Arc<Self>,
-        claim: Claim,
+        (claim, past): (Claim, Past),
         routes: &mut HashMap<Arc<str>, Option<Route>>,
         requested_at: Instant,
         suspect_permit: Option<OwnedSemaphorePermit>,
@@ -84,6 +81,8 @@ impl Attempts {
             attempts: self.clone(),
             lease: self.leases.hold(&claim, requested_at),
             claim: Arc::new(claim),
+            _retry: route.as_ref().filter(|_| past.is_retry).map(|route| self.retries.hold(&route.plugin)),
+            past,
             requested_at,
             suspect_permit,
             buffer_slot: None,
@@ -103,7 +102,8 @@ impl Attempts {
         let message = &leased.claim.message;
         let headers = message.headers.iter().map(|(name, value)| name.len() + value.len());
         let message_bytes = message.payload.as_bytes().len() + headers.sum::<usize>();
-        match self.plugins.add(leased, message_bytes, route) {
+        let is_retry = leased.past.is_retry;
+        match self.plugins.add(leased, message_bytes, is_retry, route) {
             Added::StartWorker(leased, worker) => {
                 let threads = route.handler.threads();
                 threads.as_ref().unwrap_or(&self.threads).spawn(run_worker(leased, route.clone(), worker));
@@ -155,12 +155,19 @@ impl Attempts {
         });
     }
 
-    /// Looks up the route again, since the plugin may have been parked or replaced while the message was queued.
+    /// Looks up the route again, since much may have changed while the message was queued.
     fn current_route(&self, leased: &Leased, plugin: &str) -> Result<Route, Outcome> {
-        match self.handlers.route(&leased.claim.message.topic) {
-            Some(route) if *route.plugin == *plugin && !route.is_parked() => Ok(route),
-            _ => Err(host_fault(Reason::Overload, "its plugin was parked or replaced before its turn came".into())),
-        }
+        let topic = &leased.claim.message.topic;
+        let (reason, error) = match self.handlers.route(topic) {
+            _ if self.results.locked.stops(topic) => {
+                (Reason::Interrupted, "too many results of its topic wait for a row lock")
+            }
+            Some(route) if *route.plugin == *plugin && !matches!(route.admission, Admission::Parked { .. }) => {
+                return Ok(route);
+            }
+            _ => (Reason::Overload, "its plugin was parked or replaced before its turn came"),
+        };
+        Err(host_fault(reason, error.into()))
     }
 
     /// Releases messages that are queued behind slow calls, so that another relay can take them. At shutdown it
@@ -200,7 +207,7 @@ async fn deliver(leased: Leased, route: Result<Route, Outcome>, worker: &Worker<
 }
 
 /// Builds the release of a crash suspect that has to wait for another suspect.
-fn released(claim: &Claim) -> Settlement {
+fn released((claim, _): &(Claim, Past)) -> Settlement {
     let error = "on its last life, it waits until another such message has ended".into();
     let pause = RetryPolicy::default().pause;
     let transition = Transition::Released { after: pause, reason: Reason::Overload, error };

@@ -27,6 +27,8 @@ pub enum Reach {
 #[derive(Debug, Default, PartialEq)]
 pub struct Plan {
     pub lanes: Vec<Lane>,
+    /// The plugins of these lanes.
+    pub grants: Vec<Grant>,
     /// Whether the claim prefetches, so that some messages will queue for a worker.
     pub ahead: bool,
     /// The time until a rate-limited plugin with due messages may start its next call.
@@ -37,11 +39,33 @@ pub struct Plan {
     pub wanted: Vec<Arc<str>>,
 }
 
+/// One plugin's part of a claim.
+#[derive(Debug, PartialEq)]
+pub struct Grant {
+    pub plugin: Arc<str>,
+    /// Its due topics, oldest due first. There may be more of them than slots.
+    pub topics: Vec<(Arc<str>, Order)>,
+    pub slots: usize,
+    /// How many of the slots can start immediately.
+    pub idle: usize,
+    /// Its messages that are running or queued.
+    pub held: usize,
+}
+
+impl Grant {
+    /// Spreads `slots` over these of its topics, once the claim has `taken` of its messages.
+    pub fn lanes(&self, topics: &[(Arc<str>, Order)], slots: usize, taken: usize) -> Vec<Lane> {
+        let shares = share(slots, topics.len()).zip(share(self.idle.saturating_sub(taken).min(slots), topics.len()));
+        let lanes = topics.iter().zip(shares).filter(|(_, (slots, _))| *slots > 0);
+        lanes.map(|((topic, order), (slots, idle))| Lane { topic: topic.clone(), slots, idle, order: *order }).collect()
+    }
+}
+
 /// Divides the free concurrency, at most `claims_max`, among the due topics. Plugins and their topics are served oldest
 /// due first.
 ///
 /// A plugin gets at most its own concurrency. One call is reserved for each idle plugin, so that hung calls cannot
-/// starve it. A parked plugin gets nothing, or a single call when a probe is due. A saturated plugin may prefetch, and
+/// starve it. A plugin that keeps exhausting its CPU gets nothing while it pauses. A saturated plugin may prefetch, and
 /// a rate-limited plugin gets no more than its limit allows.
 pub fn plan(due: &[DueTopic], handlers: &dyn Handlers, usage: &Usage, claims_max: usize, reach: Reach) -> Plan {
     let mut plan = Plan::default();
@@ -55,16 +79,12 @@ pub fn plan(due: &[DueTopic], handlers: &dyn Handlers, usage: &Usage, claims_max
             Some(demand) => demand.topics.push((&topic.topic, route.order)),
             None => {
                 let standing = usage.standing(&route.plugin);
-                if !route.is_parked() && !standing.is_some_and(|standing| standing.is_behind) {
+                let pauses = matches!(route.admission, Admission::Parked { .. });
+                if !pauses && !standing.is_some_and(|standing| standing.is_behind) {
                     plan.until_allowed = plan.until_allowed.into_iter().chain(usage.until_allowed(&route)).min();
                 }
                 let (usage, allowed) = (usage.of(&route.plugin), usage.allowed(&route));
-                let room = match route.admission {
-                    Admission::Open => route.concurrency.saturating_sub(usage.held()),
-                    Admission::Trial => 1usize.saturating_sub(usage.held()),
-                    Admission::Parked { .. } => 0,
-                };
-                let room = room.min(allowed);
+                let room = if pauses { 0 } else { route.concurrency.saturating_sub(usage.held()).min(allowed) };
                 demand.push(Demand { topics: vec![(&topic.topic, route.order)], route, usage, room, standing });
             }
         }
@@ -96,14 +116,13 @@ pub fn plan(due: &[DueTopic], handlers: &dyn Handlers, usage: &Usage, claims_max
         room_ahead = room_ahead.saturating_sub(ahead);
         plan.ahead |= ahead > 0;
         demand.reserve_or_wait(granted + ahead, reach, &mut plan);
-        let (slots, idle) = (share(granted + ahead, &demand.topics), share(granted, &demand.topics));
-        let lanes = demand.topics.iter().zip(slots.zip(idle)).filter(|(_, (slots, _))| *slots > 0);
-        plan.lanes.extend(lanes.map(|((topic, order), (slots, idle))| Lane {
-            topic: (*topic).into(),
-            slots,
-            idle,
-            order: *order,
-        }));
+        if granted + ahead > 0 {
+            let topics = demand.topics.iter().map(|(topic, order)| ((*topic).into(), *order)).collect();
+            let (plugin, held) = (demand.route.plugin, demand.usage.held());
+            let grant = Grant { plugin, topics, slots: granted + ahead, idle: granted, held };
+            plan.lanes.extend(grant.lanes(&grant.topics, grant.slots, 0));
+            plan.grants.push(grant);
+        }
     }
     plan
 }
@@ -117,10 +136,9 @@ struct Demand<'a> {
 }
 
 impl Demand<'_> {
-    /// Returns the plugin's load if it takes batches now. Its first claim and its probes are those of any plugin.
+    /// Returns the plugin's load if it takes batches now. Its first claim is that of any plugin.
     fn batch_load(&self, usage: &Usage) -> Option<BatchLoad> {
-        let load =
-            usage.batches.get(&self.route.plugin).filter(|_| self.route.batch.is_some() && !self.route.is_parked())?;
+        let load = usage.batches.get(&self.route.plugin).filter(|_| self.route.batch.is_some() && !self.pauses())?;
         Some(BatchLoad { concurrency: self.route.concurrency, ..*load })
     }
 
@@ -166,8 +184,8 @@ impl Demand<'_> {
     }
 
     fn reserve_or_wait(&self, slots: usize, reach: Reach, plan: &mut Plan) {
-        let Route { plugin, concurrency, rate, admission, .. } = &self.route;
-        if self.standing.is_none() || matches!(admission, Admission::Parked { .. }) {
+        let Route { plugin, concurrency, rate, .. } = &self.route;
+        if self.standing.is_none() || self.pauses() {
             return;
         }
         if slots > 0 {
@@ -181,8 +199,12 @@ impl Demand<'_> {
         }
     }
 
+    fn pauses(&self) -> bool {
+        matches!(self.route.admission, Admission::Parked { .. })
+    }
+
     fn is_fast(&self) -> bool {
-        self.usage.ahead > 0 && !self.route.is_parked() && self.route.rate.is_none()
+        self.usage.ahead > 0 && !self.pauses() && self.route.rate.is_none()
     }
 
     fn has_backlog(&self) -> bool {
@@ -191,7 +213,7 @@ impl Demand<'_> {
 
     fn ahead(&self, granted: usize, reach: Reach) -> usize {
         // No prefetching under a rate limit: a queued message would start later than the limiter counted it.
-        if self.route.is_parked() || self.route.rate.is_some() {
+        if self.pauses() || self.route.rate.is_some() {
             return 0;
         }
         let ahead = self.usage.room_ahead(granted, self.route.concurrency);
@@ -203,9 +225,9 @@ impl Demand<'_> {
 }
 
 /// Splits `slots` evenly among `topics`; the first topics get the remainder.
-fn share(slots: usize, topics: &[(&str, Order)]) -> impl Iterator<Item = u32> {
-    let (each, rest) = (slots / topics.len(), slots % topics.len());
-    (0..topics.len()).map(move |index| u32::try_from(each + usize::from(index < rest)).unwrap_or(u32::MAX))
+fn share(slots: usize, topics: usize) -> impl Iterator<Item = u32> {
+    (0..topics)
+        .map(move |index| u32::try_from(slots / topics + usize::from(index < slots % topics)).unwrap_or(u32::MAX))
 }
 
 #[cfg(test)]
@@ -220,7 +242,7 @@ mod tests {
 
     /// A plugin's call in flight, until it is dropped.
     fn take(plugins: &Arc<Plugins<()>>, route: &Route) -> Worker<()> {
-        match plugins.add((), 100, route) {
+        match plugins.add((), 100, false, route) {
             Added::StartWorker((), worker) => worker,
             _ => panic!("the plugin {} is full", route.plugin),
         }
@@ -301,7 +323,8 @@ mod tests {
     fn a_quick_plugin_gets_messages_ahead_but_no_more_than_it_runs_at_once_in_a_careful_claim() {
         let quick = PluginUsage { running: 16, waiting: 0, ahead: 100 };
         let usage = Usage { concurrency: 64, plugins: [("quick".into(), quick)].into(), ..Usage::default() };
-        let planned = |reach| plan(&due(&["quick.a"]), &open(16, 1), &usage, usize::MAX, reach);
+        let planned =
+            |reach| Plan { grants: Vec::new(), ..plan(&due(&["quick.a"]), &open(16, 1), &usage, usize::MAX, reach) };
         let lanes = |slots| vec![Lane { topic: "quick.a".into(), slots, idle: 0, order: Order::None }];
 
         assert_eq!(planned(Reach::Prefetch), Plan { lanes: lanes(100), ahead: true, ..Plan::default() });
@@ -309,17 +332,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_parked_plugin_gets_nothing_and_one_on_trial_a_single_call() {
+    async fn a_parked_plugin_gets_all_of_its_slots_unless_it_pauses() {
         let until = Instant::now() + Duration::from_secs(5);
         let parked = Fakes { admission: Admission::Parked { until }, ..open(16, 1) };
         let trial = Fakes { admission: Admission::Trial, ..open(16, 1) };
         let plugins = Plugins::new(64);
 
         assert_eq!(planned(&["shop.a"], &parked, &plugins), []);
-        assert_eq!(planned(&["shop.a", "shop.b"], &trial, &plugins), [("shop.a".into(), 1)]);
-
-        let _trying = take(&plugins, &route("shop", 16));
-        assert_eq!(planned(&["shop.a"], &trial, &plugins), []);
+        assert_eq!(planned(&["shop.a", "shop.b"], &trial, &plugins), [("shop.a".into(), 8), ("shop.b".into(), 8)]);
     }
 
     #[tokio::test(start_paused = true)]

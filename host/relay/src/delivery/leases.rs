@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::writer::PARTS;
+use super::batch::PARTS;
 
 pub struct Leases {
     store: Arc<dyn OutboxStore>,

@@ -1,25 +1,30 @@
 //! The delivery loop: it claims due messages, calls their plugins, and writes the results.
 //!
 //! `next.rs` decides what to claim, `dispatch.rs` takes a message to a worker, `attempt.rs` delivers it, `results.rs`
-//! batches the results, and `writer.rs` writes them. Each outbox has its own loop, and the loops share [`Slots`].
+//! batches the results, and `writer.rs` writes them. `recovery.rs` retries failed messages early. Each outbox has its own loop, and the loops share [`Slots`].
 //!
 //! Waits are cancellable and work is not. A claim that is dropped midway leaves rows leased to nobody, and three such
 //! lease expiries dead-letter a healthy message as `crashed`. So `select!` and timeouts only ever surround waits.
 
 mod attempt;
+mod backlog;
+mod batch;
 mod batches;
 mod checkpoints;
 mod dispatch;
 mod endpoints;
 #[cfg(test)]
 mod fakes;
+mod isolator;
 mod lanes;
 mod leases;
 mod next;
 mod pace;
 mod plugins;
 mod publishing;
+mod recovery;
 mod results;
+mod retries;
 mod shares;
 mod usage;
 mod writer;
@@ -31,7 +36,9 @@ use std::time::Duration;
 use outboxd_base::handler::Handlers;
 use outboxd_base::outage::Outage;
 use outboxd_core::MAX_LAPSES_DEFAULT;
-use outboxd_store::{OutboxStore, StoreError};
+use outboxd_core::failure::{Outages, Pick};
+use outboxd_store::{ClaimTerms, OutboxStore, StoreError};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -42,7 +49,9 @@ use self::attempt::{Attempts, DrawJitter, Leased};
 use self::leases::Leases;
 use self::next::{ClaimRequest, RelayState, Scheduler, Step, Until, Wait, Woken};
 use self::plugins::{Plugins, Reservation};
+use self::recovery::Recovery;
 use self::results::Results;
+use self::retries::{Claimer, RetryCounts};
 
 /// Extra time after the grace period for interrupted calls to end and for their results to be written.
 const AFTER_GRACE: Duration = Duration::from_secs(2);
@@ -104,26 +113,39 @@ pub struct Once {
     pub has_claimed: bool,
 }
 
-/// What the outboxes of one process share: the plugins' workers and rate limits, and the permit for a crash suspect.
+/// What the outboxes of one process share: the plugins' workers, rate limits and failures, and the permit for a crash
+/// suspect.
 pub struct Slots {
     plugins: Arc<Plugins<Leased>>,
     suspect_gate: Arc<Semaphore>,
+    outages: Arc<Mutex<Outages>>,
+    retries: Arc<RetryCounts>,
 }
 
 impl Slots {
     /// `concurrency` is the maximum number of concurrent calls across all outboxes.
     pub fn new(concurrency: usize) -> Self {
-        Slots { plugins: Plugins::new(concurrency), suspect_gate: Arc::new(Semaphore::new(1)) }
+        let (suspect_gate, (outages, retries)) = (Arc::new(Semaphore::new(1)), Default::default());
+        Slots { plugins: Plugins::new(concurrency), suspect_gate, outages, retries }
+    }
+
+    fn share(&self) -> Slots {
+        let Slots { plugins, suspect_gate, outages, retries } = self;
+        Slots {
+            plugins: plugins.share(),
+            suspect_gate: suspect_gate.clone(),
+            outages: outages.clone(),
+            retries: retries.clone(),
+        }
     }
 }
 
 /// Delivers the messages of one outbox. Any number of relays may share a database.
 pub struct Relay {
     outbox: Option<Arc<str>>,
-    suspect_gate: Arc<Semaphore>,
+    slots: Slots,
     store: Arc<dyn OutboxStore>,
     handlers: Arc<dyn Handlers>,
-    plugins: Arc<Plugins<Leased>>,
     leases: Arc<Leases>,
     draw_jitter: DrawJitter,
     options: RelayOptions,
@@ -138,6 +160,14 @@ struct Work {
     background: TaskTracker,
 }
 
+/// What the loop keeps from one claim to the next.
+#[derive(Default)]
+struct Claims {
+    claimer: Claimer,
+    /// How long the last claim took.
+    took: Duration,
+}
+
 impl Relay {
     pub fn new(
         store: Arc<dyn OutboxStore>,
@@ -145,15 +175,15 @@ impl Relay {
         draw_jitter: DrawJitter,
         options: RelayOptions,
     ) -> Self {
-        let Slots { plugins, suspect_gate } = Slots::new(options.concurrency);
+        let slots = Slots::new(options.concurrency);
         let leases = Leases::new(store.clone(), options.lease);
         let new_routes = Arc::default();
-        Relay { outbox: None, suspect_gate, store, handlers, plugins, leases, draw_jitter, options, new_routes }
+        Relay { outbox: None, slots, store, handlers, leases, draw_jitter, options, new_routes }
     }
 
     /// Makes this the loop of one of several outboxes, which get fair shares of `slots`.
     pub fn sharing(self, slots: &Slots, outbox: Arc<str>) -> Self {
-        Relay { outbox: Some(outbox), plugins: slots.plugins.share(), suspect_gate: slots.suspect_gate.clone(), ..self }
+        Relay { outbox: Some(outbox), slots: slots.share(), ..self }
     }
 
     /// Makes an idle relay look for due messages when `new_routes` is notified, instead of at its next poll.
@@ -163,7 +193,7 @@ impl Relay {
 
     /// Delivers until `shutdown` is cancelled, then drains the calls in flight. Database errors are retried.
     pub async fn run(&self, shutdown: CancellationToken) -> Stopped {
-        let work = self.start();
+        let work = self.start(Until::Stopped);
         // With `Until::Stopped`, this never returns an error.
         let _ = self.deliver(Until::Stopped, &work.attempts, &shutdown).await;
         self.stop(work).await
@@ -172,7 +202,7 @@ impl Relay {
     /// Delivers all due messages and returns. It waits for rate limits, but not for retries or paused keys. It returns
     /// on the first database error.
     pub async fn run_once(&self, shutdown: CancellationToken) -> Result<Once, StoreError> {
-        let work = self.start();
+        let work = self.start(Until::NothingIsDue);
         let delivered = self.deliver(Until::NothingIsDue, &work.attempts, &shutdown).await;
         let stopped = self.stop(work).await;
         Ok(Once { stopped, has_claimed: delivered? })
@@ -188,18 +218,18 @@ impl Relay {
         let mut scheduler = Scheduler::new(until, self.options.poll_interval);
         scheduler.is_watched = until == Until::Stopped && self.store.watches();
         let mut outage = Outage::new("claiming");
-        let mut claim_took = Duration::ZERO;
+        let mut claims = Claims::default();
         while !shutdown.is_cancelled() {
             let step;
             let slots = {
-                let _planning = self.plugins.planning();
+                let _planning = self.slots.plugins.planning();
                 step = scheduler.step(&*self.handlers, &self.relay_state(attempts));
                 self.reserve(&step, &scheduler.wanted)
             };
             let done = match &step {
-                Step::ReadDue => self.read_due(&mut scheduler).await,
+                Step::ReadDue => self.read_due(&mut scheduler, attempts).await,
                 Step::Claim(claim_request) => {
-                    let claimed = self.claim(claim_request, slots, &mut claim_took, &mut scheduler, attempts).await;
+                    let claimed = self.claim(claim_request, slots, &mut claims, &mut scheduler, attempts).await;
                     claimed.map(|()| outage.over())
                 }
                 Step::Wait(wait) => {
@@ -228,17 +258,17 @@ impl Relay {
 
     /// Reserves the slots of a claim, and takes this outbox's places in line.
     fn reserve<'a>(&'a self, step: &'a Step, wanted: &[Arc<str>]) -> Reservation<'a, Leased> {
-        let slots = self.plugins.reserve(match step {
+        let slots = self.slots.plugins.reserve(match step {
             Step::Claim(claim_request) => claim_request.reserves.as_slice(),
             _ => &[],
         });
-        self.plugins.line_up(wanted, matches!(step, Step::Wait(Wait::Work(_))));
+        self.slots.plugins.line_up(wanted, matches!(step, Step::Wait(Wait::Work(_))));
         slots
     }
 
     fn relay_state(&self, attempts: &Attempts) -> RelayState {
         // Read in this order: a message takes its buffer slot before it stops running, so one of the two counts it.
-        let usage = self.plugins.usage();
+        let usage = self.slots.plugins.usage();
         let all_is_written = attempts.running.is_empty() && attempts.results.all_is_written();
         RelayState {
             now: Instant::now(),
@@ -250,9 +280,18 @@ impl Relay {
         }
     }
 
-    async fn read_due(&self, scheduler: &mut Scheduler) -> Result<(), StoreError> {
+    async fn read_due(&self, scheduler: &mut Scheduler, attempts: &Attempts) -> Result<(), StoreError> {
         let requested_at = Instant::now();
-        let due = self.store.due_topics().await?;
+        let mut due = self.store.due_topics().await?;
+        if due != Default::default() {
+            attempts.recovery.iter().for_each(|recovery| recovery.saw_messages());
+        }
+        let topics = due.topics.len();
+        due.topics.retain(|due| !attempts.results.locked.stops(&due.topic));
+        if due.topics.len() < topics {
+            // Nothing announces the end of a lock.
+            due.next = due.next.into_iter().chain([self.options.poll_interval]).min();
+        }
         scheduler.read_due(due, requested_at, Instant::now());
         Ok(())
     }
@@ -261,13 +300,16 @@ impl Relay {
         &self,
         claim_request: &ClaimRequest,
         mut slots: Reservation<'_, Leased>,
-        took: &mut Duration,
+        Claims { claimer, took }: &mut Claims,
         scheduler: &mut Scheduler,
         attempts: &Arc<Attempts>,
     ) -> Result<(), StoreError> {
         let requested_at = Instant::now();
-        let mut claim = pin!(self.store.claim(&claim_request.lanes, self.options.lease, claim_request.lapses_max));
-        let claimed = match slots.is_empty() {
+        // By chance, because keys are arranged at intervals that taking turns could fall in step with.
+        let pick = Pick::Any { favors_retries: (self.draw_jitter)().share() >= 0.5 };
+        let terms = ClaimTerms { lease: self.options.lease, lapses_max: claim_request.lapses_max, pick };
+        let mut claim = pin!(claimer.claim(&*self.store, claim_request, &self.slots.retries, terms));
+        let (claimed, pasts) = match slots.is_empty() {
             true => claim.await?,
             // Only the reservation times out. The claim runs to its end.
             false => match timeout((*took * 3).clamp(RESERVED_FOR.0, RESERVED_FOR.1), &mut claim).await {
@@ -280,14 +322,14 @@ impl Relay {
         };
         *took = requested_at.elapsed();
         scheduler.claimed(claim_request, &claimed, Instant::now());
-        attempts.start(claimed.claims, requested_at, slots).await;
+        attempts.start(claimed.claims.into_iter().zip(pasts), requested_at, slots).await;
         Ok(())
     }
 
     async fn wait(&self, wait: &Wait, attempts: &Attempts) -> Woken {
         match *wait {
             Wait::Buffer => drop(attempts.results.buffer_slot().await),
-            Wait::Room => self.plugins.room().await,
+            Wait::Room => self.slots.plugins.room().await,
             Wait::Results => {
                 attempts.results.wait_until_written().await;
                 return Woken::Work;
@@ -296,18 +338,26 @@ impl Relay {
                 biased;
                 _ = self.store.wait_for_work(at_most) => return Woken::Work,
                 () = self.new_routes.notified() => return Woken::Work,
-                () = attempts.results.retry() => return Woken::Retry,
-                () = self.plugins.room() => {}
+                () = attempts.results.retry.notified() => return Woken::Retry,
+                () = self.slots.plugins.room() => {}
             },
         }
         Woken::Room
     }
 
-    fn start(&self) -> Work {
+    fn start(&self, until: Until) -> Work {
         let permits = self.options.places_per_call * self.options.concurrency;
         let (results, batcher) = Results::new(self.store.clone(), permits);
         let (end, background) = (CancellationToken::new(), TaskTracker::new());
-        background.spawn(batcher.run().in_current_span());
+        background.spawn(batcher.run(self.options.lease, end.clone()).in_current_span());
+        let stopping = CancellationToken::new();
+        let recovers = until == Until::Stopped && self.store.retries().is_some();
+        let recovery = recovers.then(|| Arc::new(Recovery::new(self.slots.outages.clone(), self.handlers.clone())));
+        if let Some(recovery) = recovery.clone() {
+            let (store, woken, stopping) = (self.store.clone(), results.retry.clone(), stopping.clone());
+            // Shutdown does not wait for it, since it holds no lease.
+            tokio::spawn(async move { recovery.run(&*store, &woken, stopping).await }.in_current_span());
+        }
         let (leases, until) = (self.leases.clone(), end.clone());
         background.spawn(async move { leases.renew_until(until).await }.in_current_span());
         let (leases, until) = (self.leases.clone(), end.clone());
@@ -318,17 +368,20 @@ impl Relay {
             store: self.store.clone(),
             endpoints: Arc::new(endpoints::StoredEndpoints::new(self.store.clone(), tokio::runtime::Handle::current())),
             handlers: self.handlers.clone(),
-            plugins: self.plugins.clone(),
+            plugins: self.slots.plugins.clone(),
             leases: self.leases.clone(),
             results,
             draw_jitter: self.draw_jitter.clone(),
             settle_grace: self.options.lease,
             running: TaskTracker::new(),
-            stopping: CancellationToken::new(),
+            stopping,
+            outages: self.slots.outages.clone(),
+            retries: self.slots.retries.clone(),
+            recovery,
             max_lapses: self.options.max_lapses,
             follow_ups: publishing::FollowUpBuffer::default(),
             threads: tokio::runtime::Handle::current(),
-            suspect_gate: self.suspect_gate.clone(),
+            suspect_gate: self.slots.suspect_gate.clone(),
         };
         Work { attempts: Arc::new(attempts), end, background }
     }
@@ -338,8 +391,8 @@ impl Relay {
         let Work { attempts, end, background } = work;
         // The process may outlive this outbox, so lease renewal must also end if the wait below times out.
         let _end = end.clone().drop_guard();
-        self.plugins.line_up(&[], false);
-        let in_flight = attempts.running.len().saturating_sub(self.plugins.queued());
+        self.slots.plugins.line_up(&[], false);
+        let in_flight = attempts.running.len().saturating_sub(self.slots.plugins.queued());
         attempts.stopping.cancel();
         let begun = Instant::now();
         let calls = attempts.running.clone();

@@ -9,7 +9,7 @@ use outboxd_core::{Jitter, Lane, Order};
 use outboxd_store::{Claimed, Due, DueTopic};
 use tokio::time::Instant;
 
-use super::lanes::{Reach, plan};
+use super::lanes::{Grant, Reach, plan};
 use super::usage::{PluginSlots, Usage};
 
 /// The minimum interval between reads of the due topics, unless a claim or a producer shows that they changed. A
@@ -86,6 +86,7 @@ pub struct RelayState {
 #[derive(Debug, PartialEq)]
 pub struct ClaimRequest {
     pub lanes: Vec<Lane>,
+    pub grants: Vec<Grant>,
     pub lapses_max: u32,
     /// The slots that other outboxes must leave free during the claim.
     pub reserves: Vec<PluginSlots>,
@@ -226,8 +227,8 @@ impl Scheduler {
         self.wanted = plan.wanted;
         let skips_lapsed = plan.ahead && reach == Reach::Prefetch;
         let lapses_max = if skips_lapsed { 0 } else { at.lapses_max };
-        let (lanes, reserves) = (plan.lanes, plan.reserves);
-        (!lanes.is_empty()).then_some(ClaimRequest { lanes, lapses_max, reserves, reach, skips_lapsed })
+        let (lanes, grants, reserves) = (plan.lanes, plan.grants, plan.reserves);
+        (!lanes.is_empty()).then_some(ClaimRequest { lanes, grants, lapses_max, reserves, reach, skips_lapsed })
     }
 
     fn wait_max(&self, at: &RelayState) -> Duration {

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use outboxd_base::handler::Route;
+use outboxd_core::failure::retry_slots;
 use outboxd_core::{Bucket, Rate};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -16,7 +17,7 @@ use tokio::time::Instant;
 
 use super::batches::{BatchLoad, BatchSize};
 use super::pace::{Pace, claim_min};
-use super::shares::{OutboxId, Shares};
+use super::shares::{OutboxId, Queued, Shares};
 use super::usage::{PluginSlots, PluginUsage, Usage};
 
 /// One outbox's access to the workers and queues of all plugins of its relay.
@@ -41,6 +42,8 @@ struct Plugin<Message> {
     /// The maximum number of workers.
     concurrency: usize,
     workers: usize,
+    /// The workers whose message is a retry.
+    retries: usize,
     shares: Shares<Message>,
     pace: Pace,
     /// Set if it takes batches. It then has a worker for each message, and no queue.
@@ -66,6 +69,7 @@ pub struct Worker<Message> {
     plugin: Arc<str>,
     /// The outbox of its current message.
     outbox: OutboxId,
+    is_retry: bool,
     has_ended: bool,
 }
 
@@ -92,7 +96,7 @@ impl<Message> Plugins<Message> {
     }
 
     /// Adds a message to the route's plugin.
-    pub fn add(&self, message: Message, message_bytes: usize, route: &Route) -> Added<Message> {
+    pub fn add(&self, message: Message, message_bytes: usize, is_retry: bool, route: &Route) -> Added<Message> {
         let now = Instant::now();
         let mut plugins = self.all.plugins.lock();
         // A single outbox never claims more than the limits allow. One of several may, once its reservation has ended.
@@ -111,15 +115,20 @@ impl<Message> Plugins<Message> {
             bucket.take();
         }
         plugin.pace.claimed(message_bytes);
+        let may_start = plugin.workers < plugin.concurrency && !is_full && (!is_retry || plugin.may_retry());
         let share = plugin.shares.join(self.outbox, &self.room);
-        if plugin.batch.is_some() || (plugin.workers < plugin.concurrency && !is_full) {
+        if plugin.batch.is_some() || may_start {
             plugin.workers += 1;
+            plugin.retries += usize::from(is_retry);
             share.running += 1;
             let (all, plugin) = (self.all.clone(), route.plugin.clone());
-            return Added::StartWorker(message, Worker { all, plugin, outbox: self.outbox, has_ended: false });
+            return Added::StartWorker(
+                message,
+                Worker { all, plugin, outbox: self.outbox, is_retry, has_ended: false },
+            );
         }
         let is_watched = std::mem::replace(&mut share.is_watched, true);
-        plugin.shares.push(self.outbox, message, plugin.concurrency, now);
+        plugin.shares.push(self.outbox, Queued { since: now, is_retry, message }, plugin.concurrency);
         if is_watched { Added::Queued } else { Added::QueuedUnwatched }
     }
 
@@ -269,7 +278,15 @@ fn wake_next<Message>(plugins: &mut BTreeMap<Arc<str>, Plugin<Message>>) {
 
 impl<Message> Plugin<Message> {
     fn new(now: Instant) -> Self {
-        Plugin { concurrency: 1, workers: 0, shares: Shares::new(), pace: Pace::new(now), batch: None, allowance: None }
+        Plugin {
+            concurrency: 1,
+            workers: 0,
+            retries: 0,
+            shares: Shares::new(),
+            pace: Pace::new(now),
+            batch: None,
+            allowance: None,
+        }
     }
 
     fn held(&self) -> usize {
@@ -319,7 +336,13 @@ impl<Message> Plugin<Message> {
         Some(bucket)
     }
 
-    fn message_ended(&mut self, outbox: OutboxId) {
+    /// Returns whether another retry may start. Prefetched ones would otherwise take every worker, and might all hang.
+    fn may_retry(&self) -> bool {
+        self.retries < retry_slots(self.concurrency)
+    }
+
+    fn message_ended(&mut self, outbox: OutboxId, was_retry: bool) {
+        self.retries -= usize::from(was_retry);
         if let Some(share) = self.shares.get(outbox) {
             share.running -= 1;
         }
@@ -338,19 +361,20 @@ impl<Message> Worker<Message> {
             if was_called && plugin.batch.is_none() {
                 plugin.pace.call_ended();
             }
-            plugin.message_ended(ended);
+            plugin.message_ended(ended, self.is_retry);
             let is_wanted = plugin.workers <= plugin.concurrency;
-            let next = if is_wanted { plugin.shares.pop() } else { None };
+            let next = if is_wanted { plugin.shares.pop(plugin.may_retry()) } else { None };
             // Retire under the same lock, so that a message added afterwards starts a new worker.
-            if next.is_none() {
-                plugin.workers -= 1;
+            match &next {
+                Some((_, queued)) => plugin.retries += usize::from(queued.is_retry),
+                None => plugin.workers -= 1,
             }
             next
         });
         let next = next.flatten();
         self.has_ended = next.is_none();
-        let (outbox, message) = next?;
-        self.outbox = outbox;
+        let (outbox, Queued { is_retry, message, .. }) = next?;
+        (self.outbox, self.is_retry) = (outbox, is_retry);
         Some(message)
     }
 
@@ -378,7 +402,7 @@ impl<Message> Drop for Worker<Message> {
     fn drop(&mut self) {
         if !self.has_ended {
             self.all.change(&self.plugin, self.outbox, |plugin| {
-                plugin.message_ended(self.outbox);
+                plugin.message_ended(self.outbox, self.is_retry);
                 plugin.workers -= 1;
             });
         }
@@ -391,7 +415,7 @@ mod tests {
     use crate::delivery::fakes::route;
 
     fn add(plugins: &Arc<Plugins<u32>>, message: u32, concurrency: usize) -> Added<u32> {
-        plugins.add(message, 100, &route("shop", concurrency))
+        plugins.add(message, 100, false, &route("shop", concurrency))
     }
 
     fn begin(plugins: &Arc<Plugins<u32>>, message: u32, concurrency: usize) -> Worker<u32> {

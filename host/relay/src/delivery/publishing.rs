@@ -2,7 +2,12 @@
 
 use std::sync::Arc;
 
-use outboxd_core::{Blame, FollowUp, Jitter, Message, Outcome, Reason, RetryPolicy, Settlement, decide};
+use outboxd_base::redact;
+use outboxd_core::failure::dead_letter_event;
+use outboxd_core::{
+    Blame, Claim, FollowUp, Jitter, Message, Outcome, Reason, RetryPolicy, Settlement, Transition, decide,
+};
+use outboxd_store::Note;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The total size of unwritten follow-ups, which also bounds one transaction. Workers block beyond it. Bytes.
@@ -46,20 +51,35 @@ impl FollowUpBuffer {
 
 /// What a result with follow-ups needs until it is written.
 pub struct Publishing {
-    pub _room: OwnedSemaphorePermit,
+    pub room: Option<OwnedSemaphorePermit>,
     pub policy: Arc<RetryPolicy>,
     pub jitter: Jitter,
+    /// On a final attempt, the message and its dead-letter topics.
+    pub if_dead: Option<(Arc<Claim>, Vec<String>)>,
 }
 
 impl Publishing {
+    /// Returns the space that it takes in the buffer.
+    pub fn bytes(&self) -> usize {
+        self.room.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
+    }
+
     /// Turns the success into a failed attempt with the database's error. A message must not count as delivered without
     /// its follow-ups.
-    pub fn refused(self, settlement: &mut Settlement, error: &str) {
+    pub fn refused(self, settlement: &mut Settlement, error: &str) -> Option<Note> {
         let (id, error) = (settlement.id, format!("the database refuses its follow-ups: {error}"));
         tracing::warn!(message.id = %id, "message {id} is not delivered: {error}");
         let fault = Outcome::Fault { reason: Reason::Denied, error, blame: Blame::Message };
         let transition = decide(fault, None, settlement.record.attempt, &self.policy, self.jitter);
         settlement.transition = settlement.order.after_rest(transition, settlement.rest.time);
         settlement.follow_ups.clear();
+        self.if_dead.and_then(|(claim, topics)| dead_letter_events(&topics, &claim.message, &settlement.transition))
     }
+}
+
+/// Builds the events for these topics if the transition dead-letters the message.
+pub fn dead_letter_events(topics: &[String], message: &Message, transition: &Transition) -> Option<Note> {
+    let Transition::Dead { reason, error } = transition else { return None };
+    let events = topics.iter().filter_map(|topic| dead_letter_event(topic, message, *reason, &redact::text(error)));
+    Some(Vec::from_iter(events)).filter(|events| !events.is_empty()).map(Note::Events)
 }

@@ -12,8 +12,12 @@ use outboxd_core::Transition;
 use outboxd_store::OutboxStore;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
-use super::writer::{Batch, PendingResult, Statement, Writer};
+use super::backlog::LockedBacklog;
+use super::batch::{Batch, PendingResult, Statement};
+use super::isolator::Isolator;
+use super::writer::Writer;
 
 /// The most results in one statement.
 const BATCH_MAX: usize = 500;
@@ -41,9 +45,11 @@ pub struct Results {
     flush: Arc<Notify>,
     /// The number of results that wait to be written.
     queued: Arc<AtomicUsize>,
-    retry: Arc<Notify>,
+    /// Notified when a message or a key will be due at another time.
+    pub retry: Arc<Notify>,
     permits: Arc<Semaphore>,
     capacity: usize,
+    pub locked: Arc<LockedBacklog>,
 }
 
 /// The receiving side. It runs until every [`Results`] is dropped.
@@ -54,6 +60,7 @@ pub struct Batcher {
     queued: Arc<AtomicUsize>,
     retry: Arc<Notify>,
     store: Arc<dyn OutboxStore>,
+    locked: Arc<LockedBacklog>,
 }
 
 impl Results {
@@ -68,9 +75,11 @@ impl Results {
             retry: Arc::default(),
             permits: Arc::new(Semaphore::new(permits)),
             capacity: permits,
+            locked: LockedBacklog::new(permits),
         };
         let (flush, queued, retry) = (results.flush.clone(), results.queued.clone(), results.retry.clone());
-        (results, Batcher { queue: receiver, flush, queued, retry, store })
+        let locked = results.locked.clone();
+        (results, Batcher { queue: receiver, flush, queued, retry, store, locked })
     }
 
     /// Returns how many more calls can start before the buffer is full.
@@ -89,18 +98,14 @@ impl Results {
 
     /// Returns whether no call is running and every result is written or abandoned.
     pub fn all_is_written(&self) -> bool {
-        self.buffer_free() == self.capacity
+        self.buffer_free() == self.capacity && self.locked.is_empty()
     }
 
     /// Waits until [`Results::all_is_written`].
     pub async fn wait_until_written(&self) {
         let all = u32::try_from(self.capacity).unwrap_or(u32::MAX);
         let _ = self.permits.acquire_many(all).await.expect("the places are never closed");
-    }
-
-    /// Waits until a result is written that makes a message or a key due later. Safe to cancel.
-    pub async fn retry(&self) {
-        self.retry.notified().await;
+        self.locked.wait_until_empty().await;
     }
 
     pub fn submit(&self, ready: PendingResult) {
@@ -117,11 +122,12 @@ impl Results {
 }
 
 impl Batcher {
-    pub async fn run(self) {
-        let writer = Writer::new("settling", self.store.clone(), self.retry.clone());
-        let locked_writer = Writer::new("settling locked rows", self.store.clone(), self.retry.clone());
-        let (deferred, locked) = mpsc::unbounded_channel();
-        tokio::join!(self.write_all(writer, deferred), locked_writer.write_locked(locked));
+    /// The leases of results that wait for a lock are renewed to `lease`, until `end` is cancelled.
+    pub async fn run(self, lease: Duration, end: CancellationToken) {
+        let writer = |doing| Writer::new(doing, self.store.clone(), self.retry.clone());
+        let isolator = Isolator::new(writer("settling locked rows"), self.locked.clone(), lease, end);
+        let (writer, (deferred, locked)) = (writer("settling"), mpsc::unbounded_channel());
+        tokio::join!(self.write_all(writer, deferred), isolator.run(locked));
     }
 
     async fn write_all(mut self, mut writer: Writer, deferred: mpsc::UnboundedSender<Batch>) {
@@ -149,7 +155,7 @@ impl Batcher {
                     matches!(ready.settlement.transition, Transition::Released { .. })
                 });
                 // Follow-ups go in a separate batch, because they need the insert privilege and may be rejected.
-                let (publishing, plain) = settled.into_iter().partition(|ready| ready.publishing.is_some());
+                let (publishing, plain) = settled.into_iter().partition(PendingResult::publishes);
                 let batches =
                     [(plain, Statement::Settle), (publishing, Statement::Settle), (released, Statement::Release)];
                 for (results, statement) in batches {
@@ -192,7 +198,10 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
+    use crate::delivery::batch::{Holds, Slot};
     use crate::delivery::fakes::claim;
+
+    const LEASE: Duration = Duration::from_secs(30);
 
     #[tokio::test(start_paused = true)]
     async fn a_few_results_wait_for_more_unless_they_are_enough() {
@@ -207,7 +216,7 @@ mod tests {
             let (results, batcher) = results(1000);
             submit(&results, count, flush_at).await;
             let begun = Instant::now();
-            tokio::spawn(batcher.run());
+            tokio::spawn(batcher.run(LEASE, CancellationToken::new()));
 
             results.wait_until_written().await;
 
@@ -220,7 +229,7 @@ mod tests {
         let (results, batcher) = results(permits);
         submit(&results, BUSY, FLUSH_AT).await;
         let begun = Instant::now();
-        tokio::spawn(batcher.run());
+        tokio::spawn(batcher.run(LEASE, CancellationToken::new()));
         tokio::task::yield_now().await;
         assert!(!results.all_is_written());
 
@@ -245,7 +254,7 @@ mod tests {
         let permits = results.permits.clone();
 
         drop(results);
-        batcher.run().await;
+        batcher.run(LEASE, CancellationToken::new()).await;
 
         assert_eq!(permits.available_permits(), 100);
     }
@@ -258,14 +267,9 @@ mod tests {
         for _ in 0..count {
             let settlement = Settlement::of(&claim("a", 0), Transition::Delivered);
             let give_up_at = Instant::now() + Duration::from_secs(60);
-            results.submit(PendingResult {
-                settlement,
-                give_up_at,
-                buffer_slot: results.buffer_slot().await,
-                suspect_permit: None,
-                publishing: None,
-                flush_at,
-            });
+            let slot = Slot::Buffer { _permit: results.buffer_slot().await };
+            let holds = Holds { give_up_at, slot, _suspect_permit: None, publishing: None };
+            results.submit(PendingResult { settlement, note: None, holds, flush_at });
         }
     }
 }

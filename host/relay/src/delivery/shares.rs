@@ -26,14 +26,20 @@ pub struct Share<Message> {
     /// Wakes the outbox's delivery loop.
     pub room: Arc<Notify>,
     pub running: usize,
-    /// Prefetched messages, each with the time it was queued.
-    waiting: VecDeque<(Instant, Message)>,
+    /// Prefetched messages.
+    waiting: VecDeque<Queued<Message>>,
     /// Whether a task is running that releases messages that are queued for too long.
     pub is_watched: bool,
     /// The slots that are set aside for a claim in flight.
     reserved: usize,
     /// The number of messages that the latest claim returned.
     claimed: usize,
+}
+
+pub struct Queued<Message> {
+    pub since: Instant,
+    pub is_retry: bool,
+    pub message: Message,
 }
 
 struct Place {
@@ -48,7 +54,7 @@ impl<Message> Share<Message> {
     }
 
     pub fn oldest_queued_at(&self) -> Option<Instant> {
-        self.waiting.front().map(|(since, _)| *since)
+        self.waiting.front().map(|queued| queued.since)
     }
 }
 
@@ -103,21 +109,25 @@ impl<Message> Shares<Message> {
 
     /// Queues a message. If the outbox had none queued, its first `head_start` messages run before the other outboxes',
     /// so that a quiet outbox doesn't wait behind a backlog.
-    pub fn push(&mut self, outbox: OutboxId, message: Message, head_start: usize, now: Instant) {
+    pub fn push(&mut self, outbox: OutboxId, queued: Queued<Message>, head_start: usize) {
         let Some(share) = self.shares.get_mut(&outbox) else { return };
         if share.waiting.is_empty() {
             self.serving.push_front((outbox, head_start));
         }
-        share.waiting.push_back((now, message));
+        share.waiting.push_back(queued);
         self.queued += 1;
     }
 
     /// Takes the next message to run. An outbox's turn lasts for the messages that it had queued when its last turn
     /// ended, because results that come together are written in one statement.
-    pub fn pop(&mut self) -> Option<(OutboxId, Message)> {
-        let (outbox, turn) = self.serving.pop_front()?;
+    pub fn pop(&mut self, may_retry: bool) -> Option<(OutboxId, Queued<Message>)> {
+        let (served, place) = self.serving.iter().enumerate().find_map(|(served, (outbox, _))| {
+            let waiting = &self.shares.get(outbox)?.waiting;
+            Some((served, waiting.iter().position(|queued| may_retry || !queued.is_retry)?))
+        })?;
+        let (outbox, turn) = self.serving.remove(served)?;
         let share = self.shares.get_mut(&outbox)?;
-        let (_, message) = share.waiting.pop_front()?;
+        let queued = share.waiting.remove(place)?;
         share.running += 1;
         self.queued -= 1;
         match share.waiting.len() {
@@ -125,13 +135,13 @@ impl<Message> Shares<Message> {
             _ if turn > 1 => self.serving.push_front((outbox, turn - 1)),
             left => self.serving.push_back((outbox, left)),
         }
-        Some((outbox, message))
+        Some((outbox, queued))
     }
 
     /// Removes the outbox's oldest queued message if `is_stale` accepts the time at which it was queued.
     pub fn pop_stale(&mut self, outbox: OutboxId, is_stale: impl FnOnce(Instant) -> bool) -> Option<Message> {
         let share = self.shares.get_mut(&outbox)?;
-        let (_, message) = share.waiting.pop_front_if(|(since, _)| is_stale(*since))?;
+        let Queued { message, .. } = share.waiting.pop_front_if(|queued| is_stale(queued.since))?;
         self.queued -= 1;
         if share.waiting.is_empty() {
             self.serving.retain(|(served, _)| *served != outbox);
@@ -206,12 +216,12 @@ mod tests {
 
     #[test]
     fn a_quiet_outbox_passes_a_backlog_and_backlogs_take_turns() {
-        let (mut shares, now) = (of_outboxes(3), Instant::now());
-        (0..5).for_each(|message| shares.push(0, message, 2, now));
-        (10..15).for_each(|message| shares.push(1, message, 2, now));
-        shares.push(2, 20, 2, now);
+        let (mut shares, since) = (of_outboxes(3), Instant::now());
+        for message in (0..5).chain(10..15).chain([20]) {
+            shares.push(OutboxId::from(message / 10), Queued { since, is_retry: false, message }, 2);
+        }
 
-        let order: Vec<u32> = std::iter::from_fn(|| shares.pop()).map(|(_, message)| message).collect();
+        let order: Vec<u32> = std::iter::from_fn(|| shares.pop(true)).map(|(_, queued)| queued.message).collect();
 
         assert_eq!(order, [20, 10, 11, 0, 1, 12, 13, 14, 2, 3, 4]);
         assert_eq!(shares.queued, 0);

@@ -25,12 +25,18 @@ impl Metric {
 const GROUPS: &[(&str, &[Metric])] = &[
     ("Outbox", &[
         Metric(Gauge, "outboxd_outboxes{outbox,state}", "Outboxes that are up or down. Only with `[outboxes]`"),
+        Metric(Gauge, "outboxd_discovery_problem{entry,kind}",
+            "1 while an entry of `[outboxes]` misses outboxes, by kind: failed, skipped-names or skipped-shards"),
         Metric(Gauge, "outboxd_messages{topic,state}",
             "Messages in the outbox. The delivered count is an estimate in large tables"),
         Metric(Gauge, "outboxd_oldest_due_seconds{topic}", "How long the oldest due message has waited"),
+        Metric(Gauge, "outboxd_oldest_waiting_seconds{topic,cause}",
+            "Age of the oldest unfinished message, by cause: failure (since its first recorded attempt) or key (held since it became due)"),
         Metric(Gauge, "outboxd_unrouted_messages{topic}", "Messages waiting because no plugin handles their topic"),
         Metric(Gauge, "outboxd_blocked_keys{topic}", "Ordered keys that are blocked by a dead letter"),
         Metric(Gauge, "outboxd_resting_keys{topic}", "Keys that are paused because their target failed or asked for it"),
+        Metric(Gauge, "outboxd_schedule_stopped{schedule}",
+            "Above 0 while this relay can't publish the schedule's ticks, in one outbox or more"),
         Metric(Gauge, "outboxd_oldest_snapshot_seconds", "Age of the oldest open transaction, which blocks vacuum"),
     ]),
     ("Delivery", &[
@@ -40,6 +46,9 @@ const GROUPS: &[(&str, &[Metric])] = &[
         Metric(Counter, "outboxd_failures_total{topic,reason}", "Failed attempts, by failure reason"),
         Metric(Distribution, "outboxd_delivery_seconds{topic}", "Time from publishing a message to saving its delivery"),
         Metric(Counter, "outboxd_key_rests_total{topic,cause}", "Key pauses, by cause: plugin, retry-after or failures"),
+        Metric(Counter, "outboxd_retries_woken_total{topic}", "Retries started early, after a recovery or as a probe"),
+        Metric(Counter, "outboxd_dead_letter_events_dropped_total", "Dead-letter events that the database rejected"),
+        Metric(Gauge, "outboxd_locked_results", "Results that wait for a row lock"),
         Metric(Counter, "outboxd_settles_fenced_total", "Results dropped because this relay had lost the lease"),
         Metric(Counter, "outboxd_settles_unknown_total", "Results that the database may or may not have saved"),
         Metric(Counter, "outboxd_leases_lapsed_total", "Messages taken over after a lease expired"),
@@ -48,7 +57,8 @@ const GROUPS: &[(&str, &[Metric])] = &[
     ]),
     ("Plugins", &[
         Metric(Gauge, "outboxd_plugin_info{plugin,digest}", "1 for each plugin version in use"),
-        Metric(Gauge, "outboxd_topics_parked{topic}", "1 while a topic is parked because its plugin keeps failing"),
+        Metric(Gauge, "outboxd_topics_parked{topic}",
+            "1 while a topic's plugin keeps failing. New messages are still tried, and failed ones wait without using attempts"),
         Metric(Counter, "outboxd_plugin_reloads_total{plugin,result}",
             "Plugin changes, by result: loaded, canary, rejected, rolled-back or removed"),
         Metric(Distribution, "outboxd_plugin_compile_seconds", "Time to compile a plugin"),
@@ -63,6 +73,8 @@ const GROUPS: &[(&str, &[Metric])] = &[
         Metric(Gauge, "outboxd_guest_pool", "1 if plugin instances use pooled memory, 0 if they use the slower fallback"),
     ]),
     ("Customer endpoints", &[
+        Metric(Gauge, "outboxd_endpoints{state}",
+            "Enabled endpoints, by state: healthy, newly-failing (for less than 6 hours) or failing"),
         Metric(Counter, "outboxd_endpoint_unmatched_total{plugin}", "Messages whose tenant has no endpoint for their topic"),
         Metric(Counter, "outboxd_endpoints_disabled_total{reason}", "Endpoints disabled automatically, by reason: gone or failing"),
     ]),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use metrics::{Label, gauge};
 use outboxd_base::handler::Handlers;
-use outboxd_store::{Listening, OutboxAdmin, TopicStats};
+use outboxd_store::{EndpointCounts, Listening, OutboxAdmin, TopicStats};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::gauges::{Snapshot, export_parked, export_topic};
 use super::labels::{OTHER_TOPICS, OutboxLabels};
 use super::recent::Recent;
+use super::waits::{Ages, export_endpoints};
 
 const EVERY: Duration = Duration::from_secs(5);
 
@@ -43,7 +44,8 @@ struct Sum {
     /// Whether every listener is connected, if there is any.
     is_listening: Option<bool>,
     snapshot_age_s: f64,
-    topics: BTreeMap<Arc<str>, TopicStats>,
+    endpoints: Option<EndpointCounts>,
+    topics: BTreeMap<Arc<str>, (TopicStats, Ages)>,
 }
 
 impl FleetMetrics {
@@ -69,8 +71,13 @@ impl FleetMetrics {
 
     fn add_up(&self, sums: &mut Sums) {
         for sum in sums.0.values_mut() {
-            let topics = std::mem::take(&mut sum.topics).into_keys().map(|topic| (topic, TopicStats::default()));
-            *sum = Sum { topics: topics.collect(), is_listening: sum.is_listening.map(|_| true), ..Sum::default() };
+            let topics = std::mem::take(&mut sum.topics).into_keys().map(|topic| (topic, Default::default()));
+            *sum = Sum {
+                topics: topics.collect(),
+                is_listening: sum.is_listening.map(|_| true),
+                endpoints: sum.endpoints.map(|_| EndpointCounts::default()),
+                ..Sum::default()
+            };
         }
         for (name, figures) in &*self.outboxes.lock() {
             let sum = sums.0.entry(self.labels.outbox(name)).or_default();
@@ -84,7 +91,9 @@ impl FleetMetrics {
                 let topic = self.labels.topics.label(&stats.topic);
                 if *topic != *OTHER_TOPICS || stats.topic == OTHER_TOPICS {
                     let sum = sums.0.entry(self.labels.outbox_in_topic(name, &topic)).or_default();
-                    add_topic(sum.topics.entry(topic).or_default(), stats);
+                    let (counts, ages) = sum.topics.entry(topic).or_default();
+                    add_topic(counts, stats);
+                    *ages = ages.longest(recent.waits.lock().ages(&stats.topic));
                 }
             }
         }
@@ -99,6 +108,12 @@ impl Sum {
         }
         if listening != Listening::Never {
             self.is_listening = Some(self.is_listening != Some(false) && listening == Listening::Yes);
+        }
+        if let Some(counts) = recent.waits.lock().endpoints {
+            let sum = self.endpoints.get_or_insert_default();
+            sum.healthy += counts.healthy;
+            sum.newly_failing += counts.newly_failing;
+            sum.failing += counts.failing;
         }
         // An idle outbox is not asked again, and the transaction may have ended long ago.
         let age_s = snapshot.holder.as_ref().filter(|_| snapshot.is_recent()).and_then(|holder| holder.age_s);
@@ -127,9 +142,13 @@ impl Sums {
             if let Some(is_listening) = sum.is_listening {
                 gauge!("outboxd_listener_up", "outbox" => outbox.clone()).set(u8::from(is_listening));
             }
-            for (topic, stats) in &sum.topics {
+            if let Some(counts) = sum.endpoints {
+                export_endpoints(&[Label::new("outbox", outbox.clone())], counts);
+            }
+            for (topic, (stats, ages)) in &sum.topics {
                 let labels = [Label::new("outbox", outbox.clone()), Label::new("topic", topic.clone())];
                 export_topic(&labels, stats, handlers.route(topic).is_some());
+                ages.export(&labels);
                 topics.insert(topic);
             }
         }
@@ -141,9 +160,13 @@ impl Sums {
 mod tests {
     use metrics_exporter_prometheus::PrometheusBuilder;
     use outboxd_base::handler::Route;
-    use outboxd_store::MemoryStore;
+    use outboxd_core::{Lane, Order, Reason, Settlement, Transition};
+    use outboxd_store::{
+        MemoryMessage, MemoryStore, NewEndpoint, OutboxEndpoints as _, OutboxStore as _, new_endpoint_secret,
+    };
     use tokio::time::Instant;
 
+    use super::super::gauges::{Gauges, count_until};
     use super::super::labels::OUTBOX_LABELS_MAX;
     use super::*;
 
@@ -167,6 +190,52 @@ mod tests {
             ..Snapshot::default()
         }));
         Some(Figures { snapshot, recent: Arc::default(), store: Arc::new(MemoryStore::default()) })
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failed_message_of_an_idle_outbox_keeps_aging_and_its_endpoints_are_counted() {
+        const TOPIC: &str = "hooks/@endpoints";
+        let (store, recent, hour) =
+            (Arc::new(MemoryStore::default()), Arc::<Recent>::default(), Duration::from_secs(3600));
+        let (url, topics, secret) = ("https://acme.example/".into(), vec!["*".into()], new_endpoint_secret());
+        store
+            .add_endpoint(&NewEndpoint { tenant: "acme".into(), url, topics, headers: BTreeMap::new(), secret })
+            .await
+            .unwrap();
+        store.put(MemoryMessage { topic: TOPIC.into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
+        let claim = store.claim(&[Lane::new(TOPIC, 1, Order::None)], hour, u32::MAX).await.unwrap().claims.remove(0);
+        let retry = Transition::Pending { after: hour, reason: Reason::Retry, error: "later".into() };
+        store.settle(&[Settlement::of(&claim, retry)]).await.unwrap();
+        let (fleet, mut sums, snapshot) =
+            (FleetMetrics::default(), Sums::default(), Arc::<ArcSwap<Snapshot>>::default());
+        fleet.set(
+            "eu".into(),
+            Some(Figures { snapshot: snapshot.clone(), recent: recent.clone(), store: store.clone() }),
+        );
+        let cadence = recent.activity.cadence(CancellationToken::new());
+        tokio::spawn(count_until(
+            store.clone(),
+            store,
+            Arc::new(NoPlugins),
+            snapshot,
+            recent.waits.clone(),
+            Gauges::Fleet,
+            cadence,
+        ));
+
+        sleep(hour / 12).await;
+
+        fleet.add_up(&mut sums);
+        let recorder = PrometheusBuilder::new().build_recorder();
+        metrics::with_local_recorder(&recorder, || sums.export(&NoPlugins));
+        let rendered = recorder.handle().render();
+        for line in [
+            r#"outboxd_oldest_waiting_seconds{outbox="eu",topic="hooks/@endpoints",cause="failure"} 300"#,
+            r#"outboxd_oldest_waiting_seconds{outbox="eu",topic="hooks/@endpoints",cause="key"} 0"#,
+            r#"outboxd_endpoints{outbox="eu",state="healthy"} 1"#,
+        ] {
+            assert!(rendered.contains(line), "{line} is not in {rendered}");
+        }
     }
 
     #[tokio::test]

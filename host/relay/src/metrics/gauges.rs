@@ -13,6 +13,7 @@ use outboxd_store::{DueTopic, Listening, OutboxAdmin, OutboxStore, SnapshotHolde
 use tokio::time::Instant;
 use tracing::warn;
 
+use super::waits::{LatestWaits, export_endpoints};
 use crate::maintenance::Cadence;
 
 /// The polling interval.
@@ -59,13 +60,26 @@ impl Snapshot {
     }
 }
 
-/// Polls the topics' counts until `cadence` ends. Slow counts run less often, so that counting takes at most 5% of
-/// the time.
+/// [`count_until`] for a caller that doesn't read the waits.
 pub async fn watch_until(
     store: Arc<dyn OutboxAdmin>,
     outbox: Arc<dyn OutboxStore>,
     handlers: Arc<dyn Handlers>,
     latest: Arc<ArcSwap<Snapshot>>,
+    gauges: Gauges,
+    cadence: Cadence,
+) {
+    count_until(store, outbox, handlers, latest, Arc::default(), gauges, cadence).await;
+}
+
+/// Polls the topics' counts and waits until `cadence` ends. Slow counts run less often, so that counting takes at most
+/// 5% of the time.
+pub async fn count_until(
+    store: Arc<dyn OutboxAdmin>,
+    outbox: Arc<dyn OutboxStore>,
+    handlers: Arc<dyn Handlers>,
+    latest: Arc<ArcSwap<Snapshot>>,
+    waits: Arc<LatestWaits>,
     gauges: Gauges,
     mut cadence: Cadence,
 ) {
@@ -74,11 +88,13 @@ pub async fn watch_until(
         outbox,
         handlers,
         latest,
+        waits,
         gauges,
         is_watched: cadence.skips_passes(),
         exported: HashSet::new(),
         unrouted: HashSet::new(),
         outage: Outage::new("counting the messages"),
+        waits_outage: Outage::new("reading the waiting messages and the endpoints"),
     };
     let mut count_at = Instant::now();
     loop {
@@ -100,6 +116,7 @@ struct Counting {
     outbox: Arc<dyn OutboxStore>,
     handlers: Arc<dyn Handlers>,
     latest: Arc<ArcSwap<Snapshot>>,
+    waits: Arc<LatestWaits>,
     gauges: Gauges,
     is_watched: bool,
     /// Topics that have gauges.
@@ -107,6 +124,7 @@ struct Counting {
     /// Unrouted topics that have been logged.
     unrouted: HashSet<String>,
     outage: Outage,
+    waits_outage: Outage,
 }
 
 #[derive(PartialEq, Eq)]
@@ -149,7 +167,9 @@ impl Counting {
                     export(&topics, &*self.handlers, &mut self.exported);
                 }
                 tell_unrouted(&topics, &*self.handlers, &mut self.unrouted);
-                self.keep(&topics, started)
+                let count = self.keep(&topics, started);
+                self.read_waits(&topics).await;
+                count
             }
             // Counting millions of rows can time out. The lag comes from an index, so it is still available.
             Err(error) => {
@@ -162,6 +182,23 @@ impl Counting {
                 Count::Current
             }
         }
+    }
+
+    async fn read_waits(&mut self, topics: &[TopicStats]) {
+        let mut waits = self.waits.lock().clone();
+        match waits.read(&*self.store, topics).await {
+            Ok(()) => self.waits_outage.over(),
+            Err(error) => _ = self.waits_outage.note(&error),
+        }
+        if self.gauges == Gauges::Own {
+            for topic in &self.exported {
+                waits.ages(topic).export(&[Label::new("topic", topic.clone())]);
+            }
+            if let Some(counts) = waits.endpoints {
+                export_endpoints(&[], counts);
+            }
+        }
+        *self.waits.lock() = waits;
     }
 
     fn keep(&self, topics: &[TopicStats], started: Instant) -> Count {

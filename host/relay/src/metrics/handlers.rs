@@ -8,6 +8,7 @@ use metrics::{Histogram, histogram};
 use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route};
 use outboxd_base::schedule::Schedule;
 use outboxd_core::Claim;
+use outboxd_core::failure::{Contacts, Past};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -37,6 +38,14 @@ impl Handlers for MeteredHandlers {
         self.inner.plugins()
     }
 
+    fn digest(&self, topic: &str) -> Option<Arc<str>> {
+        self.inner.digest(topic)
+    }
+
+    fn dead_letter_topics(&self, topic: &str) -> Vec<String> {
+        self.inner.dead_letter_topics(topic)
+    }
+
     fn schedules(&self) -> Vec<Schedule> {
         self.inner.schedules()
     }
@@ -55,8 +64,12 @@ struct MeteredHandler {
 #[async_trait]
 impl Handler for MeteredHandler {
     async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
+        self.attempt(claim, &Past::default(), call).await.0
+    }
+
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, Contacts) {
         let started = Instant::now();
-        let handled = self.inner.handle(claim, call).await;
+        let handled = self.inner.attempt(claim, past, call).await;
         self.times.of(&claim.message.topic, &self.plugin).record(started.elapsed().as_secs_f64());
         handled
     }

@@ -6,8 +6,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use metrics::{Histogram, Label, counter, histogram};
+use outboxd_core::failure::{Past, Position, Sleeper};
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, Reason, RestCause, Settlement, Transition, one_line};
-use outboxd_store::{Claimed, Due, OutboxStore, StoreError, Wake};
+use outboxd_store::{ClaimTerms, Claimed, Due, Notes, OutboxRetries, OutboxStore, SleeperPage, StoreError, Wake};
 
 use super::fleet::FleetMetrics;
 use super::labels::{OutboxLabels, TopicLabels};
@@ -41,6 +42,23 @@ impl Metered {
         let outbox = self.outbox.iter().map(|(name, labels)| Label::new("outbox", labels.outbox_in_topic(name, topic)));
         let more = more.map(|(name, value)| Label::new(name, value));
         outbox.chain([Label::new("topic", topic.clone())]).chain(more).collect()
+    }
+
+    fn note_claims(&self, claimed: &Claimed) {
+        let mut counts: HashMap<&str, u64> = HashMap::new();
+        for claim in &claimed.claims {
+            *counts.entry(&claim.message.topic).or_default() += 1;
+            if claim.lapsed {
+                counter!("outboxd_leases_lapsed_total").increment(1);
+            }
+        }
+        for (topic, count) in counts {
+            counter!("outboxd_claimed_total", self.labels(&self.topics.label(topic), None)).increment(count);
+        }
+    }
+
+    fn inner_retries(&self) -> Result<&dyn OutboxRetries, StoreError> {
+        self.inner.retries().ok_or_else(|| StoreError::Broken("this outbox cannot wake retries".into()))
     }
 
     fn note(&self, settlements: &[Settlement], statuses: &[LeaseStatus]) {
@@ -126,16 +144,7 @@ impl OutboxStore for Metered {
 
     async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
         let claimed = self.recent.writes.note(Statement::Claim, self.inner.claim(lanes, lease, lapses_max).await)?;
-        let mut counts: HashMap<&str, u64> = HashMap::new();
-        for claim in &claimed.claims {
-            *counts.entry(&claim.message.topic).or_default() += 1;
-            if claim.lapsed {
-                counter!("outboxd_leases_lapsed_total").increment(1);
-            }
-        }
-        for (topic, count) in counts {
-            counter!("outboxd_claimed_total", self.labels(&self.topics.label(topic), None)).increment(count);
-        }
+        self.note_claims(&claimed);
         Ok(claimed)
     }
 
@@ -167,6 +176,10 @@ impl OutboxStore for Metered {
         self.inner.endpoints()
     }
 
+    fn retries(&self) -> Option<&dyn OutboxRetries> {
+        self.inner.retries().map(|_| self as &dyn OutboxRetries)
+    }
+
     async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
         self.inner.missing_insert().await
     }
@@ -183,6 +196,37 @@ impl OutboxStore for Metered {
 
     fn watches(&self) -> bool {
         self.inner.watches()
+    }
+}
+
+#[async_trait]
+impl OutboxRetries for Metered {
+    async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
+        let claimed = self.inner_retries()?.claim_with(lanes, terms).await;
+        self.recent.writes.note(Statement::Claim, claimed).inspect(|(claimed, _)| self.note_claims(claimed))
+    }
+
+    async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        let statuses = self.inner_retries()?.settle_with(settlements, notes).await;
+        self.recent.writes.note(Statement::Settle, statuses).inspect(|statuses| self.note(settlements, statuses))
+    }
+
+    async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        self.inner_retries()?.release_with(released, notes).await.inspect(|statuses| self.note(released, statuses))
+    }
+
+    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
+        self.inner_retries()?.live_topics().await
+    }
+
+    async fn sleepers(&self, page: SleeperPage<'_>) -> Result<Vec<Sleeper>, StoreError> {
+        self.inner_retries()?.sleepers(page).await
+    }
+
+    async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError> {
+        let woken = self.inner_retries()?.wake(topic, messages).await?;
+        counter!("outboxd_retries_woken_total", self.labels(&self.topics.label(topic), None)).increment(woken);
+        Ok(woken)
     }
 }
 

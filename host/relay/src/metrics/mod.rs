@@ -12,6 +12,7 @@ mod labels;
 mod metered;
 mod recent;
 mod rollups;
+mod waits;
 mod writes;
 
 use std::time::Duration;
@@ -20,12 +21,13 @@ use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, Promet
 use tokio_util::sync::CancellationToken;
 
 pub use fleet::{Figures, FleetMetrics};
-pub use gauges::{Gauges, Snapshot, tell_unrouted, watch_until};
+pub use gauges::{Gauges, Snapshot, count_until, tell_unrouted, watch_until};
 pub use handlers::MeteredHandlers;
 pub use metered::Metered;
 pub use outboxd_core::TOPIC_LABELS_MAX as TOPICS_MAX;
 pub use recent::{Failure, Recent};
 pub use rollups::{SHARE_EVERY, Tallying};
+pub use waits::LatestWaits;
 pub use writes::Writes;
 
 /// Pause between two calls of [`upkeep_until`].
@@ -54,6 +56,7 @@ pub fn install() -> Result<PrometheusHandle, BuildError> {
         "outboxd_settles_unknown_total",
         "outboxd_leases_lapsed_total",
         "outboxd_calls_interrupted_total",
+        "outboxd_dead_letter_events_dropped_total",
     ] {
         metrics::counter!(name).increment(0);
     }

@@ -1,12 +1,14 @@
 //! This relay's recent attempts, for the admin UI.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use outboxd_store::Tally;
 use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::rollups::Tallying;
+use super::waits::LatestWaits;
 use super::writes::Writes;
 use crate::maintenance::Activity;
 
@@ -18,6 +20,7 @@ pub struct Recent {
     pub tallying: Tallying,
     pub writes: Writes,
     pub activity: Activity,
+    pub waits: Arc<LatestWaits>,
     state: Mutex<State>,
 }
 

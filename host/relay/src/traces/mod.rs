@@ -20,6 +20,7 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
 use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route};
 use outboxd_base::schedule::Schedule;
+use outboxd_core::failure::{Contacts, Past};
 use outboxd_core::{Claim, Outcome};
 
 const PATH: &str = "/v1/traces";
@@ -84,6 +85,14 @@ impl Handlers for TracedHandlers {
         self.inner.plugins()
     }
 
+    fn digest(&self, topic: &str) -> Option<Arc<str>> {
+        self.inner.digest(topic)
+    }
+
+    fn dead_letter_topics(&self, topic: &str) -> Vec<String> {
+        self.inner.dead_letter_topics(topic)
+    }
+
     fn schedules(&self) -> Vec<Schedule> {
         self.inner.schedules()
     }
@@ -106,6 +115,10 @@ impl Handler for TracedHandler {
     }
 
     async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
+        self.attempt(claim, &Past::default(), call).await.0
+    }
+
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, Contacts) {
         let message = &claim.message;
         let propagator = TraceContextPropagator::new();
         let producers = propagator.extract_with_context(&Context::new(), &Headers(&message.headers));
@@ -126,7 +139,8 @@ impl Handler for TracedHandler {
         let mut headers = HashMap::new();
         let own = Context::new().with_remote_span_context(span.span_context().clone());
         propagator.inject_context(&own, &mut headers);
-        let mut handled = self.inner.handle(&Arc::new(carrying(claim, headers.remove(TRACEPARENT))), call).await;
+        let traced = Arc::new(carrying(claim, headers.remove(TRACEPARENT)));
+        let (mut handled, contacts) = self.inner.attempt(&traced, past, call).await;
 
         let (word, error) = parts(&handled.outcome);
         span.set_attribute(KeyValue::new("outboxd.outcome", word));
@@ -138,7 +152,7 @@ impl Handler for TracedHandler {
             handled.clues.get_or_insert_default().trace_id = Some(span.span_context().trace_id().to_string());
         }
         span.end();
-        handled
+        (handled, contacts)
     }
 }
 

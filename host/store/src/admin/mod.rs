@@ -8,6 +8,7 @@ pub(crate) mod records;
 pub(crate) mod replay;
 pub(crate) mod rollups;
 mod selection;
+pub(crate) mod waits;
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -40,6 +41,23 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
     /// Answers the numbers of every topic that has a message or is paused, by name. The cost grows with the undelivered
     /// messages, not with the delivered ones.
     async fn stats(&self) -> Result<Vec<TopicStats>, StoreError>;
+
+    /// Lists the topics with messages that have failed or are held, in no order. It costs less than
+    /// [`OutboxAdmin::stats`].
+    async fn waits(&self) -> Result<Vec<crate::TopicWaits>, StoreError> {
+        Ok(Vec::new())
+    }
+
+    /// Reads the head and the pause of one key.
+    async fn key_wait(&self, _topic: &str, _key: &str) -> Result<crate::KeyWait, StoreError> {
+        Ok(crate::KeyWait::default())
+    }
+
+    /// Counts the enabled endpoints. One is newly failing if its failures started `within` this time. It reads all
+    /// endpoints, and needs schema 7.
+    async fn endpoint_counts(&self, _within: Duration) -> Result<crate::EndpointCounts, StoreError> {
+        Ok(crate::EndpointCounts::default())
+    }
 
     /// Makes at most `limit` of the selected dead letters pending again, oldest death first, and returns how many.
     /// Attempts and lease expiries restart at 0, an expiry that has passed is removed, and the ID stays. The first is due

@@ -10,9 +10,11 @@ use super::{MemoryStore, Row, is_live};
 use crate::admin::PAYLOAD_SHOWN_BYTES_MAX;
 use crate::key_updates::KeyUpdate;
 use crate::row::milliseconds;
+use crate::text::Text;
 use crate::{
-    Changed, Finished, KeyFilter, KeySummary, MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin,
-    Selection, SpacedTopic, StoreError, TopicStats,
+    Changed, EndpointCounts, EndpointFilter, EndpointState, Finished, KeyFilter, KeyState, KeySummary, KeyWait,
+    MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin, OutboxEndpoints as _, Selection, SpacedTopic,
+    StoreError, TopicStats, TopicWaits,
 };
 
 #[async_trait]
@@ -73,6 +75,45 @@ impl OutboxAdmin for MemoryStore {
             ..stats
         });
         Ok(named.collect())
+    }
+
+    async fn waits(&self) -> Result<Vec<TopicWaits>, StoreError> {
+        let table = self.table();
+        let now = table.now();
+        let mut topics: BTreeMap<&str, (Option<i64>, Option<i64>)> = BTreeMap::new();
+        for row in table.rows.values().filter(|row| is_live(row.state) || row.state == State::Held) {
+            let (failed_ms, held_ms) = topics.entry(&row.topic).or_default();
+            let last = row.history.last().filter(|last| matches!(&*last.result, "retry" | "released"));
+            if let Some(last) = last.filter(|_| !is_discarded(row)) {
+                let before_ms = row.wait.map_or(0, |wait| wait.failing_ms as i64);
+                *failed_ms = Some(now - last.at_ms + before_ms).max(*failed_ms);
+            }
+            if row.state == State::Held && row.available_at <= now {
+                *held_ms = Some(now - row.available_at).max(*held_ms);
+            }
+        }
+        Ok(TopicWaits::from_rows(
+            topics.into_iter().map(|(topic, (failed, held))| (Text(topic.into()), failed, held)).collect(),
+        ))
+    }
+
+    async fn key_wait(&self, topic: &str, key: &str) -> Result<KeyWait, StoreError> {
+        let filter = KeyFilter { topic: Some(topic.into()), state: None };
+        let found = self.table().key_summaries(&filter, u32::MAX).into_iter().filter(|found| found.key == key);
+        let row = |key: KeySummary| {
+            let left_ms = key.due_in_ms.filter(|_| key.state == KeyState::Paused.as_str()).unwrap_or(0);
+            (key.head.map(Text), key.reason.map(Text), left_ms as i64)
+        };
+        Ok(KeyWait::from_rows(found.map(row).collect()))
+    }
+
+    async fn endpoint_counts(&self, within: Duration) -> Result<EndpointCounts, StoreError> {
+        let filter = EndpointFilter { tenant: None, state: Some(EndpointState::Enabled) };
+        let enabled = self.list_endpoints(&filter, None, u32::MAX).await?;
+        let recent_ms = self.table().now() - milliseconds(within);
+        let failing = || enabled.iter().filter_map(|endpoint| endpoint.failing_since_ms);
+        let newly = failing().filter(|since_ms| *since_ms > recent_ms).count();
+        Ok(EndpointCounts::from_rows(vec![(enabled.len() as i64, failing().count() as i64, newly as i64)]))
     }
 
     async fn redrive(

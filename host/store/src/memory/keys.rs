@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use outboxd_core::failure::Pick;
 use outboxd_core::{KEY_FAILURES_MAX, KeyMessage, Lane, MessageId, Order, RestCause, State};
 
 use super::{Row, Table, is_live};
@@ -38,18 +39,24 @@ impl Row {
 
 impl Table {
     /// Gives free slots to waiting messages and holds the other due ones. Returns how many keys changed.
-    pub(super) fn arrange(&mut self, lanes: &[Lane], mode: ArrangeMode) -> u64 {
-        lanes.iter().map(|lane| self.arrange_topic(lane, mode, |_| true)).sum()
+    pub(super) fn arrange(&mut self, lanes: &[Lane], mode: ArrangeMode, pick: Pick) -> u64 {
+        lanes.iter().map(|lane| self.arrange_topic(lane, mode, pick, |_| true)).sum()
     }
 
     /// Passes the freed slots of these keys to their next messages. Other keys wait for a claim.
     pub(super) fn pass_turns(&mut self, lanes: &[Lane], keys: &[KeyName]) {
         for lane in lanes {
-            self.arrange_topic(lane, ArrangeMode::Ended, |name| keys.contains(name));
+            self.arrange_topic(lane, ArrangeMode::Ended, Pick::OLDEST, |name| keys.contains(name));
         }
     }
 
-    fn arrange_topic(&mut self, lane: &Lane, mode: ArrangeMode, is_chosen: impl Fn(&KeyName) -> bool) -> u64 {
+    fn arrange_topic(
+        &mut self,
+        lane: &Lane,
+        mode: ArrangeMode,
+        pick: Pick,
+        is_chosen: impl Fn(&KeyName) -> bool,
+    ) -> u64 {
         let now = self.now();
         let mut messages: BTreeMap<KeyName, Vec<(u64, MessageId)>> = BTreeMap::new();
         for (id, row) in self.rows.iter().filter(|(_, row)| *row.topic == *lane.topic) {
@@ -65,7 +72,7 @@ impl Table {
         {
             let mut messages = messages.remove(&name).unwrap_or_default();
             messages.sort_unstable();
-            changed += u64::from(self.arrange_key(&name, &messages, lane.order, mode, now));
+            changed += u64::from(self.arrange_key(&name, &messages, lane.order, mode, pick, now));
         }
         changed
     }
@@ -77,6 +84,7 @@ impl Table {
         messages: &[(u64, MessageId)],
         order: Order,
         mode: ArrangeMode,
+        pick: Pick,
         now: i64,
     ) -> bool {
         let Some(stored) = self.keys.get_mut(name) else { return false };
@@ -95,8 +103,10 @@ impl Table {
         let is_relevant =
             |(id, row): &(&MessageId, &Row)| stored.has_turn(id) || row.state != State::Processing || row.is_due(now);
         let message = |(id, row): (&MessageId, &Row)| KeyMessage { id: *id, state: row.state, is_due: row.is_due(now) };
+        let retries = messages.iter().map(|(_, id)| *id).filter(|id| !self.rows[id].is_first_attempt());
+        let retries: Vec<MessageId> = retries.collect();
         let messages = messages.iter().map(|(_, id)| (id, &self.rows[id])).filter(is_relevant).map(message).collect();
-        let Some(arranged) = mode.arrange(&stored.with(order, now, messages)) else { return false };
+        let Some(arranged) = mode.arrange(&stored.with(order, now, messages), &retries, pick) else { return false };
         for id in &arranged.given {
             self.rows
                 .entry(*id)

@@ -1,10 +1,11 @@
-//! Implements [`OutboxStore`] for the memory store.
+//! Implements [`OutboxStore`] and [`OutboxRetries`] for the memory store.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outboxd_core::failure::{Past, Pick, Position, Sleeper};
 use outboxd_core::{
     Attempt, Checkpoint, Claim, HISTORY_ENTRIES_MAX, Held, LAPSED_ERROR, Lane, LeaseStatus, Message, MessageId, Order,
     Payload, Reason, Settlement, State,
@@ -12,32 +13,22 @@ use outboxd_core::{
 
 use super::{MemoryStore, Row, is_live};
 use crate::change::Change;
-use crate::claiming::{Claims, by_kind, claim};
+use crate::claiming::{Claims, Taken, by_kind, claim};
 use crate::effects::Effects;
 use crate::key_updates::KeyUpdate;
+use crate::retries::{past, sleeper};
 use crate::row::milliseconds;
 use crate::turns::{ArrangeMode, end_turns, ended};
-use crate::{Claimed, Due, OutboxStore, StoreError, Wake};
+use crate::{ClaimTerms, Claimed, Due, Notes, OutboxRetries, OutboxStore, SleeperPage, StoreError, Wake};
 
 #[async_trait]
 impl OutboxStore for MemoryStore {
     async fn due_topics(&self) -> Result<Due, StoreError> {
-        let table = self.table();
-        let now = table.now();
-        let messages = table.rows.values().filter(|row| is_live(row.state)).map(|row| (&row.topic, row.available_at));
-        let keys = table.free_keys().map(|(free_at, name)| (&name.0, free_at));
-        let mut oldest: BTreeMap<&str, i64> = BTreeMap::new();
-        for (topic, due_at) in messages.chain(keys).filter(|(topic, _)| !table.paused.contains(*topic)) {
-            let due = oldest.entry(topic).or_insert(due_at);
-            *due = due_at.min(*due);
-        }
-        let mut topics: Vec<_> = oldest.into_iter().map(|(topic, due_at)| (now - due_at, topic.to_owned())).collect();
-        topics.sort_by(|(a, a_topic), (b, b_topic)| (b, a_topic).cmp(&(a, b_topic)));
-        Ok(topics.into_iter().collect())
+        Ok(self.live_topics().await?.into_iter().collect())
     }
 
     async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
-        claim(self, lanes, lease, lapses_max).await
+        Ok(self.claim_with(lanes, ClaimTerms::any(lease, lapses_max)).await?.0)
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -56,17 +47,11 @@ impl OutboxStore for MemoryStore {
     }
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        let changes = Change::settles(settlements, self.on_delivered)?;
-        let statuses = self.apply(settlements, changes, |row| row.lapses = 0);
-        if end_turns(settlements) || settlements.iter().any(|settlement| !settlement.published().is_empty()) {
-            self.signal.raise();
-        }
-        Ok(statuses)
+        self.settle_with(settlements, &Notes::new()).await
     }
 
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        let changes = Change::releases(released)?;
-        Ok(self.apply(released, changes, |row| row.attempts = row.attempts.saturating_sub(1)))
+        self.release_with(released, &Notes::new()).await
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
@@ -88,6 +73,10 @@ impl OutboxStore for MemoryStore {
         Some(self)
     }
 
+    fn retries(&self) -> Option<&dyn OutboxRetries> {
+        Some(self)
+    }
+
     async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
         Ok(None)
     }
@@ -98,16 +87,82 @@ impl OutboxStore for MemoryStore {
 }
 
 #[async_trait]
+impl OutboxRetries for MemoryStore {
+    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
+        let table = self.table();
+        let now = table.now();
+        let messages = table.rows.values().filter(|row| is_live(row.state)).map(|row| (&row.topic, row.available_at));
+        let keys = table.free_keys().map(|(free_at, name)| (&name.0, free_at));
+        let mut oldest: BTreeMap<&str, i64> = BTreeMap::new();
+        for (topic, due_at) in messages.chain(keys).filter(|(topic, _)| !table.paused.contains(*topic)) {
+            let due = oldest.entry(topic).or_insert(due_at);
+            *due = due_at.min(*due);
+        }
+        let mut topics: Vec<_> = oldest.into_iter().map(|(topic, due_at)| (now - due_at, topic.to_owned())).collect();
+        topics.sort_by(|(a, a_topic), (b, b_topic)| (b, a_topic).cmp(&(a, b_topic)));
+        Ok(topics)
+    }
+
+    async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
+        claim(self, lanes, terms).await
+    }
+
+    async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        let changes = Change::settles(settlements, self.on_delivered, notes)?;
+        let effects = Effects::of(settlements, notes);
+        let publishes = effects.publishes();
+        let statuses = self.apply(settlements, changes, effects, |row| row.lapses = 0);
+        if end_turns(settlements) || publishes {
+            self.signal.raise();
+        }
+        Ok(statuses)
+    }
+
+    async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        let changes = Change::releases(released, notes)?;
+        Ok(self.apply(released, changes, Effects::default(), |row| row.attempts = row.attempts.saturating_sub(1)))
+    }
+
+    async fn sleepers(&self, page: SleeperPage<'_>) -> Result<Vec<Sleeper>, StoreError> {
+        let table = self.table();
+        let now = table.now();
+        let sleeps = |row: &Row| {
+            let is_in_window = (now + 1..=now + milliseconds(page.within)).contains(&row.available_at);
+            row.state == State::Pending && is_in_window && row.reason.is_some() && row.topic == page.topic
+        };
+        let rows = table.rows.iter().filter(|(_, row)| sleeps(row));
+        let rows = rows.map(|(id, row)| (Position { due_us: row.available_at * 1000, id: *id }, row));
+        let rows: BTreeMap<Position, &Row> = rows.filter(|(position, _)| *position > page.start()).collect();
+        let rows = rows.into_iter().take(page.limit as usize);
+        Ok(rows.map(|(position, row)| sleeper(position, row.last_entry().as_deref(), now)).collect())
+    }
+
+    async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
+        let mut table = self.table();
+        let (now, mut woken) = (table.now(), 0);
+        for Position { due_us, id } in messages {
+            let is_unmoved = |row: &&mut Row| row.state == State::Pending && row.available_at * 1000 == *due_us;
+            if let Some(row) = table.rows.get_mut(id).filter(is_unmoved) {
+                row.available_at = now;
+                woken += 1;
+            }
+        }
+        Ok(woken)
+    }
+}
+
+#[async_trait]
 impl Claims for MemoryStore {
-    async fn take(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Vec<Claim>, StoreError> {
+    async fn take(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Vec<Taken>, StoreError> {
         let mut table = self.table();
         let now = table.now();
-        let mut claims = Vec::new();
+        let (ClaimTerms { lease, lapses_max, .. }, mut claims) = (terms, Vec::new());
         for lane in lanes {
             let mut due: Vec<(i64, MessageId)> = table
                 .rows
                 .iter()
                 .filter(|(_, row)| *row.topic == *lane.topic && table.due(row, now))
+                .filter(|(_, row)| !terms.only_first() || row.is_first_attempt())
                 .filter(|(id, row)| !table.is_cancelled(**id, row))
                 .filter(|(id, _)| table.may_start(**id, lane.order, now))
                 .filter(|(_, row)| row.lapses.saturating_add(u32::from(row.state == State::Processing)) <= lapses_max)
@@ -129,15 +184,16 @@ impl Claims for MemoryStore {
                 row.available_at = now + milliseconds(lease);
                 row.lease_id = Some(lease_id);
                 let claim = claimed(id, row, now, self.payload_max);
-                claims.push(Claim { lapsed, order: lane.order, key_failures, ..claim });
+                let past = past(row.is_first_attempt(), row.last_entry().as_deref(), row.expires_at, now);
+                claims.push((Claim { lapsed, order: lane.order, key_failures, ..claim }, past));
             }
         }
-        claims.sort_by_key(|claim| claim.message.id);
+        claims.sort_by_key(|(claim, _)| claim.message.id);
         Ok(claims)
     }
 
-    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode) -> Result<u64, StoreError> {
-        Ok(self.table().arrange(&by_kind(lanes).1, mode))
+    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick) -> Result<u64, StoreError> {
+        Ok(self.table().arrange(&by_kind(lanes).1, mode, pick))
     }
 
     fn unarranged(&self) -> &AtomicU32 {
@@ -147,10 +203,16 @@ impl Claims for MemoryStore {
 
 impl MemoryStore {
     /// Writes each change whose lease is still held, and returns the statuses in the order of `asked`.
-    fn apply(&self, asked: &[Settlement], changes: Vec<Change>, also: impl Fn(&mut Row)) -> Vec<LeaseStatus> {
+    fn apply(
+        &self,
+        asked: &[Settlement],
+        changes: Vec<Change>,
+        effects: Effects,
+        also: impl Fn(&mut Row),
+    ) -> Vec<LeaseStatus> {
         let mut table = self.table();
         let now = table.now();
-        table.write_effects(Effects::of(asked));
+        table.write_effects(effects);
         let (mut held, mut changed) = (Vec::new(), Vec::new());
         for change in changes {
             let row = table.held(change.id, change.lease_id);
@@ -182,6 +244,7 @@ impl MemoryStore {
                 row.history.remove(0);
             }
             row.history.push(change.entry.at(now));
+            row.wait = change.entry.wait;
             also(row);
         }
         table.pass_turns(&ended(asked), &keys);

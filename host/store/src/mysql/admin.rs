@@ -17,8 +17,9 @@ use crate::key_updates::KeyUpdate;
 use crate::row::{DetailRow, KeyRow, SpacedRow, StatsRow, SummaryRow, milliseconds};
 use crate::text::Text;
 use crate::{
-    Changed, Finished, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, MessageDetail, MessageFilter, MessageSummary,
-    Operation, OutboxAdmin, Schema, Selection, SnapshotHolder, SpacedTopic, StoreError, TopicStats,
+    Changed, EndpointCounts, Finished, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, KeyWait, MessageDetail,
+    MessageFilter, MessageSummary, Operation, OutboxAdmin, Schema, Selection, SnapshotHolder, SpacedTopic, StoreError,
+    TopicStats, TopicWaits,
 };
 
 /// The server's error for a missing global privilege, such as PROCESS.
@@ -57,6 +58,18 @@ impl OutboxAdmin for MySql {
         };
         let rows: Vec<StatsRow> = self.people.rows(fill!(self.sql.stats, COUNTED_MAX, sampled, step)).await?;
         Ok(rows.into_iter().map(TopicStats::from).collect())
+    }
+
+    async fn waits(&self) -> Result<Vec<TopicWaits>, StoreError> {
+        self.people.rows(fill!(self.sql.waits)).await.map(TopicWaits::from_rows)
+    }
+
+    async fn key_wait(&self, topic: &str, key: &str) -> Result<KeyWait, StoreError> {
+        self.people.rows(fill!(self.sql.key_wait, topic, key)).await.map(KeyWait::from_rows)
+    }
+
+    async fn endpoint_counts(&self, within: Duration) -> Result<EndpointCounts, StoreError> {
+        self.people.rows(fill!(self.sql.endpoint_counts, milliseconds(within))).await.map(EndpointCounts::from_rows)
     }
 
     async fn redrive(

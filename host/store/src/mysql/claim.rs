@@ -1,10 +1,10 @@
 //! Claims in two round trips: one locks and reads due messages, the other leases them and commits.
 
 use std::sync::atomic::AtomicU32;
-use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::{Claim, Lane};
+use outboxd_core::Lane;
+use outboxd_core::failure::Pick;
 use tracing::warn;
 use uuid::Uuid;
 
@@ -12,17 +12,17 @@ use super::MySql;
 use super::literal::{fill, list};
 use super::session::{Session, answer};
 use super::turns::{arrange_lanes, due, has_turn};
-use crate::StoreError;
-use crate::claiming::{Claims, by_kind};
+use crate::claiming::{Claims, Taken, by_kind};
 use crate::error::mysql_error;
 use crate::row::{ClaimRow, milliseconds, of_lanes};
 use crate::turns::{ArrangeMode, window};
+use crate::{ClaimTerms, StoreError};
 
 #[async_trait]
 impl Claims for MySql {
-    async fn take(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Vec<Claim>, StoreError> {
-        let terms = Terms { lease_id: Uuid::new_v4(), lease, lapses_max, payload_max: self.payload_max };
-        let (asked, silence_max) = (lanes.to_vec(), lease.min(self.silence_max));
+    async fn take(&self, lanes: &[Lane], claim: ClaimTerms) -> Result<Vec<Taken>, StoreError> {
+        let terms = Terms { lease_id: Uuid::new_v4(), claim, payload_max: self.payload_max };
+        let (asked, silence_max) = (lanes.to_vec(), claim.lease.min(self.silence_max));
         let claims = self.claims.run(move |session| {
             Box::pin(async move {
                 session.begin(silence_max);
@@ -38,10 +38,11 @@ impl Claims for MySql {
         Ok(of_lanes(claims.await?, lanes, self.payload_max))
     }
 
-    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode) -> Result<u64, StoreError> {
+    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick) -> Result<u64, StoreError> {
         let lanes = lanes.to_vec();
-        let arranged =
-            self.claims.transact(move |session| Box::pin(async move { arrange_lanes(session, &lanes, mode).await }));
+        let arranged = self
+            .claims
+            .transact(move |session| Box::pin(async move { arrange_lanes(session, &lanes, mode, pick).await }));
         self.refusals.ignore_refusal(arranged.await)
     }
 
@@ -54,59 +55,58 @@ impl Claims for MySql {
 #[derive(Clone, Copy)]
 struct Terms {
     lease_id: Uuid,
-    lease: Duration,
-    lapses_max: u32,
+    claim: ClaimTerms,
     payload_max: u64,
 }
 
 impl Terms {
     /// Locks the messages that may start.
-    async fn lock(self, session: &mut Session<'_>, lanes: &[Lane]) -> sqlx::Result<Vec<Claim>> {
+    async fn lock(self, session: &mut Session<'_>, lanes: &[Lane]) -> sqlx::Result<Vec<Taken>> {
         let (sql, (plain, by_key)) = (session.sql, by_kind(lanes));
         let columns = fill!(sql.claimed, self.lease_id, self.payload_max);
+        let ClaimTerms { lapses_max, pick, .. } = self.claim;
         let mut rows: Vec<ClaimRow> = Vec::new();
         for lane in &by_key {
-            let due = due(session, lane, window(&by_key, ArrangeMode::Idle), self.lapses_max).await?;
+            let due = due(session, lane, window(&by_key, ArrangeMode::Idle), lapses_max, pick).await?;
             let ids: Vec<Uuid> = due.iter().filter(|one| one.has_turn).map(|one| one.id).collect();
             // Another relay may be claiming the first ones.
             let (mut rest, full) = (&ids[..], rows.len() + lane.slots as usize);
             while rows.len() < full && !rest.is_empty() {
                 let (next, later) = rest.split_at(rest.len().min(full - rows.len()));
-                let lock =
-                    fill!(sql.claim_by_key, columns, lane.topic, list(next), self.lapses_max, has_turn(sql, lane));
+                let lock = fill!(sql.claim_by_key, columns, lane.topic, list(next), lapses_max, has_turn(sql, lane));
                 rows.extend(session.rows(lock).await?);
                 rest = later;
             }
         }
         for lane in plain {
-            session.queue(fill!(sql.claim, columns, lane.topic, lane.slots, self.lapses_max));
+            session.queue(fill!(sql.claim, columns, lane.topic, lane.slots, lapses_max, self.claim.only_first()));
         }
         rows.extend(session.send().await?);
-        rows.into_iter().map(|row| Claim::try_from(row).map_err(sqlx::Error::decode)).collect()
+        rows.into_iter().map(|row| row.read().map_err(sqlx::Error::decode)).collect()
     }
 
-    fn lease(self, session: &mut Session<'_>, claims: &[Claim]) {
+    fn lease(self, session: &mut Session<'_>, claims: &[Taken]) {
         if !claims.is_empty() {
-            let ids = list(claims.iter().map(|claim| claim.message.id.0));
-            session.queue(fill!(session.sql.lease, ids, self.lease_id, milliseconds(self.lease)));
+            let ids = list(claims.iter().map(|(claim, _)| claim.message.id.0));
+            session.queue(fill!(session.sql.lease, ids, self.lease_id, milliseconds(self.claim.lease)));
         }
     }
 
     /// Leases messages one by one, and sets aside those that an application's constraint or trigger rejects.
-    async fn lease_each(self, session: &mut Session<'_>, claims: Vec<Claim>) -> sqlx::Result<Vec<Claim>> {
+    async fn lease_each(self, session: &mut Session<'_>, claims: Vec<Taken>) -> sqlx::Result<Vec<Taken>> {
         let (mut leased, mut refused) = (Vec::new(), Vec::new());
         for claim in claims {
             self.lease(session, std::slice::from_ref(&claim));
             match refusal(session).await? {
                 None => leased.push(claim),
-                Some(error) => refused.push((claim.message, error)),
+                Some(error) => refused.push((claim.0.message, error)),
             }
         }
         if let Some((message, error)) = refused.first() {
             warn!("a message of topic {:?} cannot be claimed and is set aside: {error}", message.topic);
         }
         for (message, error) in refused {
-            let is_at_fault = leased.iter().any(|claim| claim.message.topic == message.topic);
+            let is_at_fault = leased.iter().any(|(claim, _)| claim.message.topic == message.topic);
             session.queue(fill!(session.sql.set_aside, message.id.0, error, is_at_fault));
             // A message that cannot even be set aside stays due.
             refusal(session).await?;

@@ -41,7 +41,9 @@ crate::table::statements! {
     free_dedup_keys publish_copy publish_draft save saved may_insert
     scan scope matches contains listed statuses checkpoint take_back keep interventions add_tallies tallies
     cancellations cancel_lock cancel_free_keys cancel_copies cancel_dead_copies cancel_record cancel_forget old_replacements purge_replacements
+    sleepers lock_sleepers held_first_attempts
     replay_facts oldest_delivery requeue insert_copies
+    waits key_wait endpoint_counts
     versions applied enable_features record lock_migrations procedure_comment record_revision recorded_revision copy_grants
     endpoint_of_tenants endpoint_targets endpoint_show endpoint_list endpoint_deliveries endpoint_health endpoint_publish
     endpoint_add endpoint_update endpoint_rotate endpoint_disable endpoint_enable endpoint_delete endpoint_grant

@@ -1,10 +1,11 @@
-//! Implements [`OutboxStore`] for MySQL and MariaDB.
+//! Implements [`OutboxStore`] and [`OutboxRetries`] for MySQL and MariaDB.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outboxd_core::failure::{Past, Position, Sleeper};
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, Settlement};
 use uuid::Uuid;
 
@@ -17,9 +18,10 @@ use crate::claiming::claim;
 use crate::effects::{Effects, lease_status, saved};
 use crate::invalid_topics::{self, without_invalid};
 use crate::key_updates::KeyUpdate;
+use crate::retries::sleepers;
 use crate::row::{fence, milliseconds};
 use crate::turns::{end_turns, ended};
-use crate::{Claimed, Due, OnDelivered, OutboxStore, StoreError, Wake};
+use crate::{ClaimTerms, Claimed, Due, Notes, OnDelivered, OutboxRetries, OutboxStore, SleeperPage, StoreError, Wake};
 
 /// The most history entries in one statement, since each row scans all of them for its own.
 const ENTRIES_MAX: usize = 100;
@@ -27,15 +29,11 @@ const ENTRIES_MAX: usize = 100;
 #[async_trait]
 impl OutboxStore for MySql {
     async fn due_topics(&self) -> Result<Due, StoreError> {
-        // An idle relay only reads, so nothing else would make it leave a primary that was demoted.
-        let due = fill!("?1; ?2", fill!(self.sql.require_writable), fill!(self.sql.due_topics));
-        let dead_letter =
-            |topic: Vec<u8>| self.claims.change(fill!(self.sql.invalid_topic, topic, invalid_topics::ERROR));
-        Ok(without_invalid(self.claims.rows(due).await?, &self.refusals, dead_letter).await)
+        Ok(self.live_topics().await?.into_iter().collect())
     }
 
     async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
-        claim(self, lanes, lease, lapses_max).await
+        Ok(self.claim_with(lanes, ClaimTerms::any(lease, lapses_max)).await?.0)
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -45,25 +43,11 @@ impl OutboxStore for MySql {
     }
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        let effects = Effects::of(settlements);
-        self.binary_gate.check(&effects, self).await?;
-        let statuses = match self.change(settlements, Change::settles(settlements, self.on_delivered)?, &effects).await
-        {
-            Err(StoreError::Refused(error)) if self.on_delivered == OnDelivered::Delete => {
-                let kept = self.change(settlements, Change::settles(settlements, OnDelivered::Keep)?, &effects).await?;
-                self.refusals.log("a delivered message cannot be deleted and is kept", &error);
-                kept
-            }
-            statuses => statuses.map_err(|error| effects.refusal(error))?,
-        };
-        if end_turns(settlements) || effects.publishes() {
-            self.signal.raise();
-        }
-        Ok(statuses)
+        self.settle_with(settlements, &Notes::new()).await
     }
 
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.change(released, Change::releases(released)?, &Effects::default()).await
+        self.release_with(released, &Notes::new()).await
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
@@ -77,6 +61,10 @@ impl OutboxStore for MySql {
     }
 
     fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {
+        Some(self)
+    }
+
+    fn retries(&self) -> Option<&dyn OutboxRetries> {
         Some(self)
     }
 
@@ -97,6 +85,63 @@ impl OutboxStore for MySql {
 
     fn watches(&self) -> bool {
         self.member.is_some()
+    }
+}
+
+#[async_trait]
+impl OutboxRetries for MySql {
+    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
+        // An idle relay only reads, so nothing else would make it leave a primary that was demoted.
+        let due = fill!("?1; ?2", fill!(self.sql.require_writable), fill!(self.sql.due_topics));
+        let dead_letter =
+            |topic: Vec<u8>| self.claims.change(fill!(self.sql.invalid_topic, topic, invalid_topics::ERROR));
+        Ok(without_invalid(self.claims.rows(due).await?, &self.refusals, dead_letter).await)
+    }
+
+    async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
+        claim(self, lanes, terms).await
+    }
+
+    async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        let effects = Effects::of(settlements, notes);
+        self.binary_gate.check(&effects, self).await?;
+        let statuses =
+            match self.change(settlements, Change::settles(settlements, self.on_delivered, notes)?, &effects).await {
+                Err(StoreError::Refused(error)) if self.on_delivered == OnDelivered::Delete => {
+                    let kept = self
+                        .change(settlements, Change::settles(settlements, OnDelivered::Keep, notes)?, &effects)
+                        .await?;
+                    self.refusals.log("a delivered message cannot be deleted and is kept", &error);
+                    kept
+                }
+                statuses => statuses.map_err(|error| effects.refusal(error))?,
+            };
+        if end_turns(settlements) || effects.publishes() {
+            self.signal.raise();
+        }
+        Ok(statuses)
+    }
+
+    async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        self.change(released, Change::releases(released, notes)?, &Effects::default()).await
+    }
+
+    async fn sleepers(&self, page: SleeperPage<'_>) -> Result<Vec<Sleeper>, StoreError> {
+        let (Position { due_us, id }, within_ms) = (page.start(), milliseconds(page.within));
+        sleepers(self.people.rows(fill!(self.sql.sleepers, page.topic, due_us, id.0, within_ms, page.limit)).await?)
+    }
+
+    async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
+        let (ids, due_us) = (list(messages.iter().map(|one| one.id.0)), list(messages.iter().map(|one| one.due_us)));
+        let lock = fill!(self.sql.lock_sleepers, ids, due_us);
+        let woken = self.claims.transact(move |session| {
+            Box::pin(async move {
+                let ids: Vec<Uuid> = session.column(lock).await?;
+                session.queue(fill!(session.sql.retry_now, list(&ids)));
+                Ok(ids.len() as u64)
+            })
+        });
+        woken.await
     }
 }
 
@@ -141,7 +186,7 @@ impl MySql {
             }
             statements.extend(alike.chunks(ENTRIES_MAX).map(|some| {
                 let entries = list(some.iter().map(|one| one.entry.text()));
-                let is_release = some[0].entry.result == "released";
+                let is_release = some[0].is_release();
                 fill!(self.sql.settle, ids(some), lease_id, state, after_ms, reason, error, entries, is_release)
             }));
         }

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use outboxd_core::failure::Pick;
 use outboxd_core::{Held, KEY_FAILURES_MAX, Lane, LeaseId, MessageId, Order};
 use serde_json::json;
 use uuid::Uuid;
@@ -14,7 +15,7 @@ use super::literal::{Sql, fill, list};
 use super::session::Session;
 use crate::from_row::from_row;
 use crate::key_updates::{KeyUpdate, StoredKey};
-use crate::turns::{ArrangeMode, KeyChange, KeyRow, arrange, keys_max, per_key_max, window};
+use crate::turns::{ArrangeMode, KeyChange, KeyRow, arrange, keys_max, lacking_first_attempts, per_key_max, window};
 
 /// The most free keys of a topic that are read at once, so that the statements fit into a packet.
 const FREE_KEYS_MAX: i64 = 1000;
@@ -67,6 +68,7 @@ from_row! {
         seq: i64,
         state: String,
         is_due: bool,
+        is_first: bool,
     }
 }
 
@@ -84,11 +86,13 @@ pub(super) async fn due(
     lane: &Lane,
     window: i64,
     lapses_max: u32,
+    pick: Pick,
 ) -> sqlx::Result<Vec<DueMessage>> {
     if window == 0 {
         return Ok(Vec::new());
     }
-    session.rows(fill!(session.sql.due, lane.topic, window, lapses_max, has_turn(session.sql, lane))).await
+    let (has_turn, only_first) = (has_turn(session.sql, lane), pick == Pick::FirstAttempts);
+    session.rows(fill!(session.sql.due, lane.topic, window, lapses_max, has_turn, only_first)).await
 }
 
 pub(super) fn has_turn(sql: &Statements, lane: &Lane) -> Sql {
@@ -96,11 +100,16 @@ pub(super) fn has_turn(sql: &Statements, lane: &Lane) -> Sql {
 }
 
 /// Arranges the free keys of these lanes and the keys of their due messages. Returns how many changed.
-pub(super) async fn arrange_lanes(session: &mut Session<'_>, lanes: &[Lane], mode: ArrangeMode) -> sqlx::Result<u64> {
+pub(super) async fn arrange_lanes(
+    session: &mut Session<'_>,
+    lanes: &[Lane],
+    mode: ArrangeMode,
+    pick: Pick,
+) -> sqlx::Result<u64> {
     let (sql, mut changed) = (session.sql, 0);
     for lane in lanes {
         let (mut asked, mut new) = (Asked::default(), BTreeSet::new());
-        for message in due(session, lane, window(lanes, mode), u32::MAX).await? {
+        for message in due(session, lane, window(lanes, mode), u32::MAX, pick).await? {
             let Some(key) = message.key.filter(|_| mode == ArrangeMode::Idle || message.is_free) else { continue };
             if message.is_new {
                 new.insert(key.clone());
@@ -113,7 +122,7 @@ pub(super) async fn arrange_lanes(session: &mut Session<'_>, lanes: &[Lane], mod
         }
         let free = fill!(sql.free_keys, lane.topic, keys_max(lanes).min(FREE_KEYS_MAX));
         asked.keys.extend(session.column::<Name>(free).await?);
-        changed += arrange_keys(session, lane.topic.as_bytes(), lanes, mode, asked).await?;
+        changed += arrange_keys(session, lane.topic.as_bytes(), lanes, mode, pick, asked).await?;
     }
     Ok(changed)
 }
@@ -134,7 +143,7 @@ pub(super) async fn update_keys(
         asked.updates.insert(update.id.clone(), update);
     }
     for (topic, asked) in topics {
-        arrange_keys(session, &topic, lanes, ArrangeMode::Ended, asked).await?;
+        arrange_keys(session, &topic, lanes, ArrangeMode::Ended, Pick::OLDEST, asked).await?;
     }
     Ok(())
 }
@@ -144,6 +153,7 @@ async fn arrange_keys(
     topic: &[u8],
     lanes: &[Lane],
     mode: ArrangeMode,
+    pick: Pick,
     Asked { keys, due, updates }: Asked,
 ) -> sqlx::Result<u64> {
     if keys.is_empty() {
@@ -158,10 +168,25 @@ async fn arrange_keys(
     let lane = lanes.iter().find(|lane| lane.topic.as_bytes() == topic).map(std::slice::from_ref).unwrap_or_default();
     let messages = read_messages(session, topic, lane, &keys, due).await?;
     let places: HashMap<&Name, usize> = keys.iter().enumerate().map(|(place, key)| (&key.key, place)).collect();
-    let beside = messages.into_iter().filter_map(|one| Some((*places.get(one.key.as_ref()?)?, Some(one))));
-    let rows = (0..keys.len()).map(|place| (place, None)).chain(beside);
-    let rows = rows.map(|(place, message)| keys[place].row(place, message)).collect();
-    let mut changes = arrange(rows, lane, mode, &updates);
+    let beside = |one: KeyMessage| {
+        let place = *places.get(one.key.as_ref()?)?;
+        Some(keys[place].row(place, Some(one)))
+    };
+    let alone = keys.iter().enumerate().map(|(place, key)| key.row(place, None));
+    let mut rows: Vec<KeyRow> = alone.chain(messages.into_iter().filter_map(beside)).collect();
+    for row in lacking_first_attempts(&rows, lane) {
+        let Ok(key) = row.place.parse().map(|place: usize| &keys[place].key) else { continue };
+        let (count, direction) = if row.is_probed() { (1, "desc") } else { (per_key_max(lane), "asc") };
+        session.queue(fill!(session.sql.held_first_attempts, topic, key, count, fill!(direction)));
+    }
+    rows.extend(session.send::<KeyMessage>().await?.into_iter().filter_map(beside));
+    let mut changes = arrange(rows, lane, mode, pick, &updates);
+    let yielded: Vec<Uuid> = changes.iter().filter_map(|change| unhex(change.yielded.as_ref()?)).collect();
+    if !yielded.is_empty() {
+        let lock = fill!(session.sql.lock, list(yielded), list(["pending"]), fill!("skip locked"));
+        let ours: HashSet<String> = session.column(lock).await?.into_iter().map(hex).collect();
+        changes.retain(|change| change.yielded.as_ref().is_none_or(|id| ours.contains(id)));
+    }
     let changed = write_messages(session, &mut changes).await?;
     write_keys(session, topic, &keys, changes);
     Ok(changed)
@@ -265,6 +290,7 @@ impl LockedKey {
             cause: self.cause.clone(),
             seq: message.as_ref().map(|one| one.seq),
             is_due: message.as_ref().map(|one| one.is_due),
+            is_first: message.as_ref().map(|one| one.is_first),
             state: message.as_ref().map(|one| one.state.clone()),
             id: message.map(|one| one.id),
         }

@@ -16,8 +16,9 @@ use crate::admin::purge::past_refused;
 use crate::row::{DetailRow, KeyRow, SpacedRow, StatsRow, SummaryRow, milliseconds};
 use crate::text::Text;
 use crate::{
-    Changed, Finished, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, Listening, MessageDetail, MessageFilter,
-    MessageSummary, Operation, OutboxAdmin, Schema, Selection, SnapshotHolder, SpacedTopic, StoreError, TopicStats,
+    Changed, EndpointCounts, Finished, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, KeyWait, Listening,
+    MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin, Schema, Selection, SnapshotHolder,
+    SpacedTopic, StoreError, TopicStats, TopicWaits,
 };
 
 #[async_trait]
@@ -41,6 +42,18 @@ impl OutboxAdmin for Postgres {
 
     async fn stats(&self) -> Result<Vec<TopicStats>, StoreError> {
         Ok(self.fetch_all::<StatsRow>(query(&self.sql.stats)).await?.into_iter().map(TopicStats::from).collect())
+    }
+
+    async fn waits(&self) -> Result<Vec<TopicWaits>, StoreError> {
+        self.fetch_all(query(&self.sql.waits)).await.map(TopicWaits::from_rows)
+    }
+
+    async fn key_wait(&self, topic: &str, key: &str) -> Result<KeyWait, StoreError> {
+        self.fetch_all(query(&self.sql.key_wait).bind(topic).bind(key)).await.map(KeyWait::from_rows)
+    }
+
+    async fn endpoint_counts(&self, within: Duration) -> Result<EndpointCounts, StoreError> {
+        self.fetch_all(query(&self.sql.endpoint_counts).bind(milliseconds(within))).await.map(EndpointCounts::from_rows)
     }
 
     async fn redrive(

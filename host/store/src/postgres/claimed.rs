@@ -6,6 +6,8 @@ use outboxd_core::{Attempt, Claim, LeaseId, Message, MessageId, Order, Payload};
 use sqlx::postgres::{PgRow, PgValueRef};
 use sqlx::{Error, Row as _, TypeInfo as _, ValueRef as _};
 
+use crate::claiming::Taken;
+use crate::retries::past;
 use crate::row::{count, headers};
 
 /// PostgreSQL's epoch, the year 2000. Microseconds since 1970.
@@ -16,7 +18,7 @@ const ORIGIN_US: i64 = 946_684_800_000_000;
 const CREATED_AT_MS_MAX: i64 = 253_402_300_799_999;
 
 /// Reads one row of claim.sql or claim_by_key.sql.
-pub(super) fn claim(row: &PgRow) -> Result<Claim, Error> {
+pub(super) fn claim(row: &PgRow) -> Result<Taken, Error> {
     let headers_json = text(&row.try_get_raw(5)?)?;
     let message = Message {
         id: MessageId(row.try_get(0)?),
@@ -29,7 +31,11 @@ pub(super) fn claim(row: &PgRow) -> Result<Claim, Error> {
         headers: headers(&headers_json.unwrap_or_default()),
         created_at_ms: bytes(&row.try_get_raw(6)?)?.map_or(Ok(0), milliseconds)?,
     };
-    Ok(Claim {
+    let time =
+        |column| bytes(&row.try_get_raw(column)?)?.map(|time| milliseconds(time).map(|ms| ms as i64)).transpose();
+    let last_entry = text(&row.try_get_raw(13)?)?;
+    let past = past(row.try_get(12)?, last_entry.as_deref(), time(14)?, time(15)?.unwrap_or_default());
+    let claim = Claim {
         message,
         lease_id: LeaseId(row.try_get(7)?),
         attempt: Attempt(count(row.try_get(8)?)),
@@ -37,9 +43,10 @@ pub(super) fn claim(row: &PgRow) -> Result<Claim, Error> {
         lapsed: row.try_get(10)?,
         expired: row.try_get(11)?,
         order: Order::None,
-        // claim.sql has no thirteenth column: its topics are neither ordered nor limited by key.
-        key_failures: if row.len() > 12 { count(row.try_get(12)?) } else { 0 },
-    })
+        // claim.sql has no such column: its topics are neither ordered nor limited by key.
+        key_failures: if row.len() > 16 { count(row.try_get(16)?) } else { 0 },
+    };
+    Ok((claim, past))
 }
 
 /// Returns the payload's stored bytes, or only its length if it was too large to read.

@@ -40,7 +40,9 @@ crate::table::statements! {
     publish_copies publish_drafts save saved forget_checkpoints missing_insert
     scan scan_failures listed statuses checkpoint take_back keep interventions add_tallies tallies
     cancellations cancel_remove cancel_free_keys cancel_copies cancel_forget long_lease purge_replacements
+    sleepers wake_sleepers held_first_attempts
     replay_facts oldest_delivery requeue requeue_checkpoints insert_copies
+    waits key_wait endpoint_counts
     versions applied enable_features record
     endpoint_of_tenants endpoint_targets endpoint_show endpoint_list endpoint_deliveries endpoint_health endpoint_publish
     endpoint_add endpoint_update endpoint_rotate endpoint_disable endpoint_enable endpoint_delete endpoint_grant endpoint_index endpoint_index_invalid

@@ -1,11 +1,12 @@
-//! Implements [`OutboxStore`] for PostgreSQL.
+//! Implements [`OutboxStore`] and [`OutboxRetries`] for PostgreSQL.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::{Checkpoint, Claim, Held, KEY_FAILURES_MAX, Lane, LeaseStatus, Order, Settlement};
+use outboxd_core::failure::{Past, Pick, Position, Sleeper};
+use outboxd_core::{Checkpoint, Held, KEY_FAILURES_MAX, Lane, LeaseStatus, Order, Settlement};
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgRow;
 use uuid::Uuid;
@@ -14,27 +15,21 @@ use super::admin::query;
 use super::turns::are_ordered;
 use super::{Postgres, claimed};
 use crate::change::{Change, DELETED, only_deletes};
-use crate::claiming::{Claims, by_kind, claim};
+use crate::claiming::{Claims, Taken, by_kind, claim};
 use crate::effects::{Effects, lease_status, saved};
+use crate::retries::sleepers;
 use crate::row::{DueRow, HeldRow, fence, in_order, milliseconds, of_lanes, statuses};
 use crate::turns::{ArrangeMode, end_turns, window};
-use crate::{Claimed, Due, OnDelivered, OutboxStore, StoreError, Wake};
+use crate::{ClaimTerms, Claimed, Due, Notes, OnDelivered, OutboxRetries, OutboxStore, SleeperPage, StoreError, Wake};
 
 #[async_trait]
 impl OutboxStore for Postgres {
     async fn due_topics(&self) -> Result<Due, StoreError> {
-        let sql = AssertSqlSafe(self.sql.due_topics.clone());
-        let prepared = self.prepared;
-        let rows: Vec<DueRow> = self
-            .claims
-            .run(move |connection| Box::pin(sqlx::query_as(sql).persistent(prepared).fetch_all(connection)))
-            .await?;
-        Ok(rows.into_iter().collect())
+        Ok(self.live_topics().await?.into_iter().collect())
     }
 
     async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
-        self.long_lease.announce(lease, async { self.execute(query(&self.sql.long_lease)).await }).await?;
-        claim(self, lanes, lease, lapses_max).await
+        Ok(self.claim_with(lanes, ClaimTerms::any(lease, lapses_max)).await?.0)
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -60,37 +55,11 @@ impl OutboxStore for Postgres {
     }
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        let effects = Effects::of(settlements);
-        self.binary_gate.check(&effects, self).await?;
-        let settled = if settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered)) {
-            self.delete(settlements, &effects).await
-        } else {
-            self.settle_any(settlements, Change::settles(settlements, self.on_delivered)?, &effects).await
-        };
-        let rows = match settled {
-            Err(StoreError::Refused(error)) => {
-                let changes = self.plain(Change::settles(settlements, OnDelivered::Keep)?, &error).await?;
-                self.settle_any(settlements, changes, &effects).await?
-            }
-            settled => settled.map_err(|error| effects.refusal(error))?,
-        };
-        self.made_dead(rows.len() as u64);
-        if end_turns(settlements) || effects.publishes() {
-            self.signal.raise();
-        }
-        statuses(settlements.iter().map(fence), rows)
+        self.settle_with(settlements, &Notes::new()).await
     }
 
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        let rows = match self.release_all(Change::releases(released)?).await {
-            Err(StoreError::Refused(error)) => {
-                let changes = self.plain(Change::releases(released)?, &error).await?;
-                self.release_all(changes).await?
-            }
-            released => released?,
-        };
-        self.made_dead(rows.len() as u64);
-        statuses(released.iter().map(fence), rows)
+        self.release_with(released, &Notes::new()).await
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
@@ -108,6 +77,10 @@ impl OutboxStore for Postgres {
     }
 
     fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {
+        Some(self)
+    }
+
+    fn retries(&self) -> Option<&dyn OutboxRetries> {
         Some(self)
     }
 
@@ -132,8 +105,81 @@ impl OutboxStore for Postgres {
 }
 
 #[async_trait]
+impl OutboxRetries for Postgres {
+    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
+        let sql = AssertSqlSafe(self.sql.due_topics.clone());
+        let prepared = self.prepared;
+        let rows: Vec<DueRow> = self
+            .claims
+            .run(move |connection| Box::pin(sqlx::query_as(sql).persistent(prepared).fetch_all(connection)))
+            .await?;
+        Ok(rows.into_iter().map(Into::into).collect())
+    }
+
+    async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
+        self.long_lease.announce(terms.lease, async { self.execute(query(&self.sql.long_lease)).await }).await?;
+        claim(self, lanes, terms).await
+    }
+
+    async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        let effects = Effects::of(settlements, notes);
+        self.binary_gate.check(&effects, self).await?;
+        let settled = if settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered)) {
+            self.delete(settlements, &effects).await
+        } else {
+            self.settle_any(settlements, Change::settles(settlements, self.on_delivered, notes)?, &effects).await
+        };
+        let rows = match settled {
+            Err(StoreError::Refused(error)) => {
+                let changes = self.plain(Change::settles(settlements, OnDelivered::Keep, notes)?, &error).await?;
+                self.settle_any(settlements, changes, &effects).await?
+            }
+            settled => settled.map_err(|error| effects.refusal(error))?,
+        };
+        self.made_dead(rows.len() as u64);
+        if end_turns(settlements) || effects.publishes() {
+            self.signal.raise();
+        }
+        statuses(settlements.iter().map(fence), rows)
+    }
+
+    async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        let changes = Change::releases(released, notes)?;
+        let frees_keys = changes.iter().any(|change| change.frees_key);
+        let release = async |changes| match frees_keys {
+            true => self.settle_any(released, changes, &Effects::default()).await,
+            false => self.release_all(changes).await,
+        };
+        let rows = match release(changes).await {
+            Err(StoreError::Refused(error)) => {
+                release(self.plain(Change::releases(released, notes)?, &error).await?).await?
+            }
+            released => released?,
+        };
+        self.made_dead(rows.len() as u64);
+        statuses(released.iter().map(fence), rows)
+    }
+
+    async fn sleepers(&self, page: SleeperPage<'_>) -> Result<Vec<Sleeper>, StoreError> {
+        let query = sqlx::query_as(AssertSqlSafe(self.sql.sleepers.clone())).persistent(self.prepared);
+        let query = query.bind(page.topic.to_owned()).bind(page.start().due_us).bind(page.start().id.0);
+        let query = query.bind(milliseconds(page.within)).bind(i64::from(page.limit));
+        sleepers(self.people.run(move |connection| Box::pin(query.fetch_all(connection))).await?)
+    }
+
+    async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
+        let (ids, due_us): (Vec<Uuid>, Vec<i64>) = messages.iter().map(|one| (one.id.0, one.due_us)).unzip();
+        let query = sqlx::query(AssertSqlSafe(self.sql.wake_sleepers.clone())).persistent(self.prepared);
+        let query = query.bind(ids).bind(due_us);
+        let woken = self.claims.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected();
+        self.made_dead(woken);
+        Ok(woken)
+    }
+}
+
+#[async_trait]
 impl Claims for Postgres {
-    async fn take(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Vec<Claim>, StoreError> {
+    async fn take(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Vec<Taken>, StoreError> {
         let mut rows = Vec::new();
         let (plain, by_key) = by_kind(lanes);
         for (lanes, sql) in [(plain, &self.sql.claim), (by_key, &self.sql.claim_by_key)] {
@@ -141,7 +187,7 @@ impl Claims for Postgres {
                 continue;
             }
             // Return what the previous statement leased, even if this one fails.
-            match self.claim_past_refused(&lanes, sql, lease, lapses_max).await {
+            match self.claim_past_refused(&lanes, sql, terms).await {
                 Ok(more) => rows.extend(more),
                 Err(error) if rows.is_empty() => return Err(error),
                 Err(_) => break,
@@ -159,8 +205,8 @@ impl Claims for Postgres {
         Ok(of_lanes(rows.iter().filter_map(readable).collect(), lanes, self.payload_max as u64))
     }
 
-    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode) -> Result<u64, StoreError> {
-        let changed = self.with_repair(|| self.arrange_keys(lanes, mode)).await;
+    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick) -> Result<u64, StoreError> {
+        let changed = self.with_repair(|| self.arrange_keys(lanes, mode, pick)).await;
         let changed = self.refusals.ignore_refusal(changed)?;
         self.made_dead(changed);
         Ok(changed)
@@ -177,13 +223,12 @@ impl Postgres {
         &self,
         lanes: &[Lane],
         sql: &Arc<str>,
-        lease: Duration,
-        lapses_max: u32,
+        terms: ClaimTerms,
     ) -> Result<Vec<PgRow>, StoreError> {
         let topics: Vec<String> = lanes.iter().map(|lane| lane.topic.to_string()).collect();
         let slots: Vec<i64> = lanes.iter().map(|lane| i64::from(lane.slots)).collect();
         let by_key = lanes.iter().any(|lane| lane.order != Order::None).then(|| are_ordered(lanes));
-        let (sql, lease_ms, payload_max) = (AssertSqlSafe(sql.clone()), lease_ms(lease), self.payload_max);
+        let (sql, lease_ms, payload_max) = (AssertSqlSafe(sql.clone()), lease_ms(terms.lease), self.payload_max);
         let (prepared, window) = (self.prepared, window(lanes, ArrangeMode::Idle));
         self.claims
             .run(move |connection| {
@@ -193,12 +238,12 @@ impl Postgres {
                     .bind(slots)
                     .bind(lease_ms)
                     .bind(payload_max)
-                    .bind(i64::from(lapses_max));
+                    .bind(i64::from(terms.lapses_max));
                 let query = match by_key {
                     None => query,
                     Some(are_ordered) => query.bind(window).bind(i64::from(KEY_FAILURES_MAX)).bind(are_ordered),
                 };
-                Box::pin(query.fetch_all(connection))
+                Box::pin(query.bind(terms.only_first()).fetch_all(connection))
             })
             .await
     }
@@ -238,7 +283,7 @@ impl Postgres {
             }
             let query = query.bind(changes.frees_key).bind(changes.rest_ms);
             let query = query.bind(changes.causes).bind(changes.key_failures).bind(changes.in_order);
-            Box::pin(query.fetch_all(connection))
+            Box::pin(query.bind(changes.is_release).fetch_all(connection))
         })
         .await
     }
@@ -286,12 +331,14 @@ struct Columns {
     causes: Vec<Option<&'static str>>,
     key_failures: Vec<Option<i64>>,
     in_order: Vec<bool>,
+    is_release: Vec<bool>,
 }
 
 impl From<Vec<Change>> for Columns {
     fn from(changes: Vec<Change>) -> Self {
         let mut columns = Columns::default();
         for change in changes {
+            columns.is_release.push(change.is_release());
             columns.ids.push(change.id.0);
             columns.lease_ids.push(change.lease_id.0);
             columns.states.push(change.state);

@@ -1,7 +1,6 @@
 //! Isolates rows and results that the database refuses, so that all others are still claimed and settled.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use outboxd_core::Lane;
 use sqlx::AssertSqlSafe;
@@ -9,8 +8,8 @@ use sqlx::postgres::PgRow;
 use tracing::warn;
 
 use super::Postgres;
-use crate::StoreError;
 use crate::change::Change;
+use crate::{ClaimTerms, StoreError};
 
 impl Postgres {
     /// Runs a statement, and if it is rejected, repairs the table and retries. A row from before the table was adopted
@@ -42,14 +41,13 @@ impl Postgres {
         &self,
         lanes: &[Lane],
         sql: &Arc<str>,
-        lease: Duration,
-        lapses_max: u32,
+        terms: ClaimTerms,
     ) -> Result<Vec<PgRow>, StoreError> {
-        let together = self.with_repair(|| self.claim_lanes(lanes, sql, lease, lapses_max)).await;
+        let together = self.with_repair(|| self.claim_lanes(lanes, sql, terms)).await;
         let Err(StoreError::Refused(_)) = together else { return together };
         let mut rows = Vec::new();
         for lane in lanes {
-            let claimed = match self.claim_lanes(std::slice::from_ref(lane), sql, lease, lapses_max).await {
+            let claimed = match self.claim_lanes(std::slice::from_ref(lane), sql, terms).await {
                 Err(StoreError::Refused(error)) => self.set_aside(lane, &error).await.map(|()| Vec::new()),
                 claimed => claimed,
             };

@@ -3,22 +3,24 @@
 
 use std::collections::HashMap;
 
+use outboxd_core::failure::Pick;
 use outboxd_core::{Lane, Order};
 use sqlx::AssertSqlSafe;
 
 use super::Postgres;
 use crate::StoreError;
-use crate::turns::{ArrangeMode, KeyRow, arrange, keys_max, per_key_max, window};
+use crate::turns::{ArrangeMode, KeyRow, arrange, keys_max, lacking_first_attempts, per_key_max, window};
 
 impl Postgres {
     /// Gives free slots to waiting messages and holds the other due ones. Returns how many keys changed.
-    pub(super) async fn arrange_keys(&self, lanes: &[Lane], mode: ArrangeMode) -> Result<u64, StoreError> {
-        let mut rows = self.read_turns(lanes, mode).await?;
+    pub(super) async fn arrange_keys(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick) -> Result<u64, StoreError> {
+        let mut rows = self.read_turns(lanes, mode, pick).await?;
         if rows.iter().any(KeyRow::is_new) {
             // A statement does not see rows that it adds itself.
-            rows = self.read_turns(lanes, mode).await?;
+            rows = self.read_turns(lanes, mode, pick).await?;
         }
-        let changes = arrange(rows, lanes, mode, &HashMap::new());
+        rows.extend(self.first_attempts(lacking_first_attempts(&rows, lanes), per_key_max(lanes)).await?);
+        let changes = arrange(rows, lanes, mode, pick, &HashMap::new());
         if changes.is_empty() {
             return Ok(0);
         }
@@ -33,16 +35,35 @@ impl Postgres {
         Ok(written.max(0) as u64)
     }
 
-    async fn read_turns(&self, lanes: &[Lane], mode: ArrangeMode) -> Result<Vec<KeyRow>, StoreError> {
+    async fn read_turns(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick) -> Result<Vec<KeyRow>, StoreError> {
         let topics: Vec<String> = lanes.iter().map(|lane| lane.topic.to_string()).collect();
         let (window, keys, per_key) = (window(lanes, mode), keys_max(lanes), per_key_max(lanes));
         let (sql, prepared) = (AssertSqlSafe(self.sql.read_turns.clone()), self.prepared);
         self.claims
             .run(move |connection| {
                 let query = sqlx::query_as(sql).persistent(prepared).bind(topics).bind(window).bind(keys);
-                Box::pin(query.bind(mode == ArrangeMode::Idle).bind(per_key).fetch_all(connection))
+                let query = query.bind(mode == ArrangeMode::Idle).bind(per_key);
+                Box::pin(query.bind(pick == Pick::FirstAttempts).fetch_all(connection))
             })
             .await
+    }
+
+    /// Joins these keys with their held first attempts.
+    async fn first_attempts(&self, keys: Vec<KeyRow>, per_key: i64) -> Result<Vec<KeyRow>, StoreError> {
+        if keys.is_empty() {
+            return Ok(keys);
+        }
+        let (places, are_probed): (Vec<_>, Vec<_>) =
+            keys.iter().map(|key| (key.place.clone(), key.is_probed())).unzip();
+        let query = sqlx::query_as(AssertSqlSafe(self.sql.held_first_attempts.clone())).persistent(self.prepared);
+        let query = query.bind(places).bind(are_probed).bind(per_key);
+        let held: Vec<(String, String, Option<i64>)> =
+            self.claims.run(move |connection| Box::pin(query.fetch_all(connection))).await?;
+        let keys: HashMap<&str, &KeyRow> = keys.iter().map(|key| (&*key.place, key)).collect();
+        Ok(held
+            .into_iter()
+            .filter_map(|(place, id, seq)| Some(keys.get(&*place)?.with_first_attempt(id, seq)))
+            .collect())
     }
 }
 

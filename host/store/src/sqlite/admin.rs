@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outboxd_core::failure::Pick;
 use outboxd_core::{MessageId, State};
 use sqlx::{AssertSqlSafe, Connection as _};
 
 use super::Sqlite;
+use super::records::query;
 use super::turns::arrange_keys;
 use crate::admin::PAYLOAD_SHOWN_BYTES_MAX;
 use crate::admin::purge::past_refused;
@@ -15,8 +17,9 @@ use crate::row::{DetailRow, KeyRow, SpacedRow, StatsRow, SummaryRow, millisecond
 use crate::text::Text;
 use crate::turns::ArrangeMode;
 use crate::{
-    Changed, Finished, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, MessageDetail, MessageFilter, MessageSummary,
-    Operation, OutboxAdmin, Schema, Selection, SpacedTopic, StoreError, TopicStats,
+    Changed, EndpointCounts, Finished, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, KeyWait, MessageDetail,
+    MessageFilter, MessageSummary, Operation, OutboxAdmin, Schema, Selection, SpacedTopic, StoreError, TopicStats,
+    TopicWaits,
 };
 
 /// The limit at which backlog.sql stops counting.
@@ -72,6 +75,18 @@ impl OutboxAdmin for Sqlite {
         Ok(rows.into_iter().map(TopicStats::from).collect())
     }
 
+    async fn waits(&self) -> Result<Vec<TopicWaits>, StoreError> {
+        self.rows(query(&self.sql.waits)).await.map(TopicWaits::from_rows)
+    }
+
+    async fn key_wait(&self, topic: &str, key: &str) -> Result<KeyWait, StoreError> {
+        self.rows(query(&self.sql.key_wait).bind(topic.to_owned()).bind(key.to_owned())).await.map(KeyWait::from_rows)
+    }
+
+    async fn endpoint_counts(&self, within: Duration) -> Result<EndpointCounts, StoreError> {
+        self.rows(query(&self.sql.endpoint_counts).bind(milliseconds(within))).await.map(EndpointCounts::from_rows)
+    }
+
     async fn redrive(
         &self,
         selection: &Selection,
@@ -95,7 +110,7 @@ impl OutboxAdmin for Sqlite {
                 let mut transaction = connection.begin_with("begin immediate").await?;
                 let discarded: Vec<String> = discard.fetch_all(&mut *transaction).await?;
                 let updates = discarded.iter().map(|id| (id.clone(), KeyUpdate::discarded(id.clone()))).collect();
-                arrange_keys(&mut transaction, &sql, &[], ArrangeMode::Ended, updates).await?;
+                arrange_keys(&mut transaction, &sql, &[], ArrangeMode::Ended, Pick::OLDEST, updates).await?;
                 transaction.commit().await?;
                 Ok(discarded.len() as u64)
             })
@@ -177,7 +192,7 @@ impl OutboxAdmin for Sqlite {
     }
 
     async fn kept(&self) -> Result<Option<crate::Kept>, StoreError> {
-        self.rows(super::records::query(&self.sql.kept)).await.map(crate::Kept::from_rows)
+        self.rows(query(&self.sql.kept)).await.map(crate::Kept::from_rows)
     }
 
     async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError> {

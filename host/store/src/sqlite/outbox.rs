@@ -1,4 +1,4 @@
-//! Implements [`OutboxStore`] for SQLite.
+//! Implements [`OutboxStore`] and [`OutboxRetries`] for SQLite.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -6,7 +6,8 @@ use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseId, LeaseStatus, Order, Settlement};
+use outboxd_core::failure::{Past, Pick, Position, Sleeper};
+use outboxd_core::{Checkpoint, Held, Lane, LeaseId, LeaseStatus, Order, Settlement};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Connection};
 use tracing::warn;
@@ -14,32 +15,23 @@ use tracing::warn;
 use super::Sqlite;
 use super::turns::{FAILURES_MAX, arrange_keys, lanes_json};
 use crate::change::{Change, only_deletes};
-use crate::claiming::{Claims, by_kind, claim};
+use crate::claiming::{Claims, Taken, by_kind, claim};
 use crate::effects::{Effects, lease_status, saved};
 use crate::invalid_topics::{self, without_invalid};
 use crate::key_updates::KeyUpdate;
+use crate::retries::sleepers;
 use crate::row::{ClaimRow, HeldRow, fence, in_order, milliseconds, of_lanes, statuses};
 use crate::turns::{ArrangeMode, end_turns, ended, slots_max, window};
-use crate::{Claimed, Due, OnDelivered, OutboxStore, StoreError, Wake};
+use crate::{ClaimTerms, Claimed, Due, Notes, OnDelivered, OutboxRetries, OutboxStore, SleeperPage, StoreError, Wake};
 
 #[async_trait]
 impl OutboxStore for Sqlite {
     async fn due_topics(&self) -> Result<Due, StoreError> {
-        let sql = AssertSqlSafe(self.sql.due_topics.clone());
-        let rows: Vec<(Vec<u8>, i64)> =
-            self.read(move |connection| Box::pin(sqlx::query_as(sql).fetch_all(connection))).await?;
-        let dead_letter = |topic: Vec<u8>| {
-            let query =
-                sqlx::query(AssertSqlSafe(self.sql.invalid_topic.clone())).bind(topic).bind(invalid_topics::ERROR);
-            self.write(move |connection| Box::pin(async move { Ok(query.execute(connection).await?.rows_affected()) }))
-        };
-        Ok(without_invalid(rows, &self.refusals, dead_letter).await)
+        Ok(self.live_topics().await?.into_iter().collect())
     }
 
     async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
-        let record = AssertSqlSafe(self.sql.long_lease.clone());
-        self.long_lease.announce(lease, self.change(move || sqlx::query(record))).await?;
-        claim(self, lanes, lease, lapses_max).await
+        Ok(self.claim_with(lanes, ClaimTerms::any(lease, lapses_max)).await?.0)
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -56,38 +48,11 @@ impl OutboxStore for Sqlite {
     }
 
     async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        let (ended, effects) = (ended(settlements), Effects::of(settlements));
-        self.binary_gate.check(&effects, self).await?;
-        let only_deletes = settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered));
-        if !end_turns(settlements) && only_deletes && !effects.publishes() {
-            match self.delete_all(settlements).await {
-                Ok(true) => return Ok(vec![LeaseStatus::Held; settlements.len()]),
-                // The statements below find the rows that cannot be deleted.
-                Ok(false) | Err(StoreError::Refused(_)) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        let statements = vec![self.sql.settle.clone(), self.sql.settle_delete.clone()];
-        let changes = Change::settles(settlements, self.on_delivered)?;
-        let rows = match self.change_held(&changes, statements.clone(), &ended, &effects).await {
-            Err(StoreError::Refused(error)) => {
-                let changes = Change::settles(settlements, OnDelivered::Keep)?;
-                let rows = self.change_held(&changes, statements, &ended, &effects).await?;
-                self.refusals.log("a delivered message cannot be deleted and is kept", &error);
-                rows
-            }
-            rows => rows.map_err(|error| effects.refusal(error))?,
-        };
-        if end_turns(settlements) || effects.publishes() {
-            self.signal.raise();
-        }
-        statuses(settlements.iter().map(fence), rows)
+        self.settle_with(settlements, &Notes::new()).await
     }
 
     async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        let changes = Change::releases(released)?;
-        let rows = self.change_held(&changes, vec![self.sql.release.clone()], &[], &Effects::default()).await?;
-        statuses(released.iter().map(fence), rows)
+        self.release_with(released, &Notes::new()).await
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
@@ -104,6 +69,10 @@ impl OutboxStore for Sqlite {
     }
 
     fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {
+        Some(self)
+    }
+
+    fn retries(&self) -> Option<&dyn OutboxRetries> {
         Some(self)
     }
 
@@ -127,8 +96,77 @@ impl OutboxStore for Sqlite {
 }
 
 #[async_trait]
+impl OutboxRetries for Sqlite {
+    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
+        let sql = AssertSqlSafe(self.sql.due_topics.clone());
+        let rows: Vec<(Vec<u8>, i64)> =
+            self.read(move |connection| Box::pin(sqlx::query_as(sql).fetch_all(connection))).await?;
+        let dead_letter = |topic: Vec<u8>| {
+            let query =
+                sqlx::query(AssertSqlSafe(self.sql.invalid_topic.clone())).bind(topic).bind(invalid_topics::ERROR);
+            self.write(move |connection| Box::pin(async move { Ok(query.execute(connection).await?.rows_affected()) }))
+        };
+        Ok(without_invalid(rows, &self.refusals, dead_letter).await)
+    }
+
+    async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
+        let record = AssertSqlSafe(self.sql.long_lease.clone());
+        self.long_lease.announce(terms.lease, self.change(move || sqlx::query(record))).await?;
+        claim(self, lanes, terms).await
+    }
+
+    async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        let (ended, effects) = (ended(settlements), Effects::of(settlements, notes));
+        self.binary_gate.check(&effects, self).await?;
+        let only_deletes = settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered));
+        if !end_turns(settlements) && only_deletes && !effects.publishes() {
+            match self.delete_all(settlements).await {
+                Ok(true) => return Ok(vec![LeaseStatus::Held; settlements.len()]),
+                // The statements below find the rows that cannot be deleted.
+                Ok(false) | Err(StoreError::Refused(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let statements = vec![self.sql.settle.clone(), self.sql.settle_delete.clone()];
+        let changes = Change::settles(settlements, self.on_delivered, notes)?;
+        let rows = match self.change_held(&changes, statements.clone(), &ended, &effects).await {
+            Err(StoreError::Refused(error)) => {
+                let changes = Change::settles(settlements, OnDelivered::Keep, notes)?;
+                let rows = self.change_held(&changes, statements, &ended, &effects).await?;
+                self.refusals.log("a delivered message cannot be deleted and is kept", &error);
+                rows
+            }
+            rows => rows.map_err(|error| effects.refusal(error))?,
+        };
+        if end_turns(settlements) || effects.publishes() {
+            self.signal.raise();
+        }
+        statuses(settlements.iter().map(fence), rows)
+    }
+
+    async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        let changes = Change::releases(released, notes)?;
+        let rows = self.change_held(&changes, vec![self.sql.release.clone()], &[], &Effects::default()).await?;
+        statuses(released.iter().map(fence), rows)
+    }
+
+    async fn sleepers(&self, page: SleeperPage<'_>) -> Result<Vec<Sleeper>, StoreError> {
+        let query = sqlx::query_as(AssertSqlSafe(self.sql.sleepers.clone())).bind(page.topic.to_owned());
+        let query = query.bind(page.start().due_us).bind(page.start().id.to_string());
+        let query = query.bind(milliseconds(page.within)).bind(i64::from(page.limit));
+        sleepers(self.read(move |connection| Box::pin(query.fetch_all(connection))).await?)
+    }
+
+    async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
+        let due_us: HashMap<String, i64> = messages.iter().map(|one| (one.id.to_string(), one.due_us)).collect();
+        let query = sqlx::query(AssertSqlSafe(self.sql.wake_sleepers.clone())).bind(json!(due_us).to_string());
+        Ok(self.write(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
+    }
+}
+
+#[async_trait]
 impl Claims for Sqlite {
-    async fn take(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Vec<Claim>, StoreError> {
+    async fn take(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Vec<Taken>, StoreError> {
         let mut rows = Vec::new();
         let (plain, by_key) = by_kind(lanes);
         for (lanes, sql) in [(plain, &self.sql.claim), (by_key, &self.sql.claim_by_key)] {
@@ -136,23 +174,23 @@ impl Claims for Sqlite {
                 continue;
             }
             // An error must not drop messages that are leased already.
-            match self.claim_lanes(&lanes, sql, lease, lapses_max).await {
+            match self.claim_lanes(&lanes, sql, terms).await {
                 Ok(more) => rows.extend(more),
                 Err(error) if rows.is_empty() => return Err(error),
                 Err(_) => break,
             }
         }
         // One unreadable row must not cost the others their lease.
-        let readable = |row| Claim::try_from(row).map_err(|error| warn!("a message cannot be delivered: {error}")).ok();
+        let readable = |row: ClaimRow| row.read().map_err(|error| warn!("a message cannot be delivered: {error}")).ok();
         Ok(of_lanes(rows.into_iter().filter_map(readable).collect(), lanes, self.payload_max as u64))
     }
 
-    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode) -> Result<u64, StoreError> {
+    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick) -> Result<u64, StoreError> {
         let (sql, lanes) = (self.sql.clone(), lanes.to_vec());
         self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
-                let changed = arrange_keys(&mut transaction, &sql, &lanes, mode, HashMap::new()).await?;
+                let changed = arrange_keys(&mut transaction, &sql, &lanes, mode, pick, HashMap::new()).await?;
                 transaction.commit().await?;
                 Ok(changed)
             })
@@ -171,18 +209,17 @@ impl Sqlite {
         &self,
         lanes: &[Lane],
         sql: &Arc<str>,
-        lease: Duration,
-        lapses_max: u32,
+        terms: ClaimTerms,
     ) -> Result<Vec<ClaimRow>, StoreError> {
         let (slots_max, window) = (slots_max(lanes), window(lanes, ArrangeMode::Idle));
         let by_key = lanes.iter().any(|lane| lane.order != Order::None);
         let lanes = lanes_json(lanes);
-        let (sql, lease_ms, payload_max) = (AssertSqlSafe(sql.clone()), milliseconds(lease), self.payload_max);
+        let (sql, lease_ms, payload_max) = (AssertSqlSafe(sql.clone()), milliseconds(terms.lease), self.payload_max);
         self.write(move |connection| {
             let query = sqlx::query_as(sql).bind(lanes).bind(slots_max).bind(lease_ms).bind(payload_max);
-            let query = query.bind(i64::from(lapses_max));
+            let query = query.bind(i64::from(terms.lapses_max));
             let query = if by_key { query.bind(window).bind(FAILURES_MAX) } else { query };
-            Box::pin(query.fetch_all(connection))
+            Box::pin(query.bind(terms.only_first()).fetch_all(connection))
         })
         .await
     }
@@ -233,7 +270,7 @@ impl Sqlite {
                 let keyed: HashSet<&str> = rows.iter().filter_map(HeldRow::id_of_keyed).collect();
                 updates.retain(|id, _| keyed.contains(&**id));
                 if !updates.is_empty() {
-                    arrange_keys(&mut transaction, &sql, &ended, ArrangeMode::Ended, updates).await?;
+                    arrange_keys(&mut transaction, &sql, &ended, ArrangeMode::Ended, Pick::OLDEST, updates).await?;
                 }
                 for statement in statements {
                     sqlx::query(AssertSqlSafe(statement)).bind(changes.clone()).execute(&mut *transaction).await?;

@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 
+use outboxd_core::failure::Pick;
 use outboxd_core::{KEY_FAILURES_MAX, Lane, Order};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, SqliteConnection};
 
 use super::Statements;
 use crate::key_updates::KeyUpdate;
-use crate::turns::{ArrangeMode, KeyRow, arrange, keys_max, per_key_max, window};
+use crate::turns::{ArrangeMode, KeyRow, arrange, keys_max, lacking_first_attempts, per_key_max, window};
 
 /// Applies results to their keys, gives free slots to waiting messages, and holds the other due ones. Returns how many
 /// keys changed. It must run before a finished message is updated or deleted.
@@ -17,11 +18,12 @@ pub(super) async fn arrange_keys(
     sql: &Statements,
     lanes: &[Lane],
     mode: ArrangeMode,
+    pick: Pick,
     updates: HashMap<String, KeyUpdate<String>>,
 ) -> sqlx::Result<u64> {
-    let (asked, window) = (lanes_json(lanes), window(lanes, mode));
+    let (asked, window, only_first) = (lanes_json(lanes), window(lanes, mode), pick == Pick::FirstAttempts);
     if mode != ArrangeMode::Ended {
-        let add = sqlx::query(AssertSqlSafe(sql.add_keys.clone())).bind(&asked).bind(window);
+        let add = sqlx::query(AssertSqlSafe(sql.add_keys.clone())).bind(&asked).bind(window).bind(only_first);
         add.execute(&mut *connection).await?;
     }
     // A settle arranges only the keys that it updates.
@@ -30,9 +32,16 @@ pub(super) async fn arrange_keys(
     let read = read
         .bind(mode == ArrangeMode::Idle)
         .bind(per_key_max(lanes))
-        .bind(json!(updates.keys().collect::<Vec<_>>()).to_string());
-    let rows: Vec<KeyRow> = read.fetch_all(&mut *connection).await?;
-    let changes = arrange(rows, lanes, mode, &updates);
+        .bind(json!(updates.keys().collect::<Vec<_>>()).to_string())
+        .bind(only_first);
+    let mut rows: Vec<KeyRow> = read.fetch_all(&mut *connection).await?;
+    for key in lacking_first_attempts(&rows, lanes) {
+        let (oldest, newest) = if key.is_probed() { (0, 1) } else { (per_key_max(lanes), 0) };
+        let read = sqlx::query_as(AssertSqlSafe(sql.held_first_attempts.clone())).bind(&key.place);
+        let held: Vec<(String, Option<i64>)> = read.bind(oldest).bind(newest).fetch_all(&mut *connection).await?;
+        rows.extend(held.into_iter().map(|(id, seq)| key.with_first_attempt(id, seq)));
+    }
+    let changes = arrange(rows, lanes, mode, pick, &updates);
     if changes.is_empty() {
         return Ok(0);
     }

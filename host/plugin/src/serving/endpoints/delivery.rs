@@ -7,9 +7,10 @@ use async_trait::async_trait;
 use metrics::counter;
 use outboxd_base::endpoints::{Endpoints, Recipient};
 use outboxd_base::handler::{CallControl, Handled, Handler};
+use outboxd_core::failure::{Contacts, Dependency, Past};
 use outboxd_core::{
     Blame, Claim, Contact, DisableCause, EndpointAttempt, EndpointCalls, EndpointCopy, EndpointPolicy,
-    EndpointStanding, HealthChange, Outcome, Reason, Target, one_line,
+    EndpointStanding, FailingEndpoints, HealthChange, Outcome, Reason, Target, one_line,
 };
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -27,6 +28,7 @@ pub(crate) struct EndpointDelivery {
     policy: EndpointPolicy,
     slots: usize,
     calls: Mutex<EndpointCalls>,
+    failing: Mutex<FailingEndpoints>,
 }
 
 /// A call in flight, until it is dropped.
@@ -41,28 +43,34 @@ impl Drop for Slot<'_> {
 #[async_trait]
 impl Handler for EndpointDelivery {
     async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
-        let Some(endpoints) = call.endpoints.clone() else { return released(NO_OUTBOX.into()) };
+        self.attempt(claim, &Past::default(), call).await.0
+    }
+
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, Contacts) {
+        let Some(endpoints) = call.endpoints.clone() else { return (released(NO_OUTBOX.into()), Contacts::default()) };
         let endpoint = match self.load(&*endpoints, claim).await {
             Ok(endpoint) => Arc::new(endpoint),
-            Err(refused) => return *refused,
+            Err(refused) => return (*refused, Contacts::default()),
         };
-        let Some(slot) = self.take_slot(EndpointStanding::of(claim.key_failures, endpoint.failing_for)) else {
-            return self.deferred();
+        let Some(slot) = self.take_slot(EndpointStanding::after(claim.key_failures)) else {
+            return (self.deferred(), Contacts::default());
         };
         let restored = Arc::new(Claim { message: EndpointCopy::restore(&claim.message), ..**claim });
-        let mut handled = self.inner.handle(&restored, CallControl { recipient: Some(endpoint.clone()), ..call }).await;
+        let call = CallControl { recipient: Some(endpoint.clone()), ..call };
+        let (mut handled, mut contacts) = self.inner.attempt(&restored, past, call).await;
         let contact = *endpoint.contact.lock();
         // The SSRF protection refused the URL. That opens the circuit breaker like any other unreachable endpoint.
         if contact == Contact::Unanswered && !matches!(handled.target, Target::AsksForRest(_)) {
             handled.target = Target::Failed;
+            contacts.add(Dependency::endpoint(&endpoint.id));
         }
         let attempt = EndpointAttempt { claim, outcome: &handled.outcome, contact, failing_for: endpoint.failing_for };
-        if let Some(change) = attempt.health_change(self.policy.disable_after, self.version.manifest.retry.max_attempts)
-        {
+        let (seen_failing, max_attempts) = (self.seen_failing(&endpoint), self.version.manifest.retry.max_attempts);
+        if let Some(change) = attempt.health_change_after(seen_failing, self.policy.disable_after, max_attempts) {
             self.record(&*endpoints, &endpoint, change, &mut handled.outcome).await;
         }
         drop(slot);
-        handled
+        (handled, contacts)
     }
 
     fn threads(&self) -> Option<Handle> {
@@ -74,7 +82,14 @@ impl EndpointDelivery {
     /// Returns `inner` itself if the version has no `endpoints`. `slots` is the plugin's concurrency.
     pub(crate) fn around(inner: Arc<dyn Handler>, version: &Arc<Version>, slots: usize) -> Arc<dyn Handler> {
         let Some(policy) = version.manifest.endpoints.clone() else { return inner };
-        Arc::new(EndpointDelivery { inner, version: version.clone(), policy, slots, calls: Mutex::default() })
+        Arc::new(EndpointDelivery {
+            inner,
+            version: version.clone(),
+            policy,
+            slots,
+            calls: Mutex::default(),
+            failing: Mutex::default(),
+        })
     }
 
     /// Loads the copy's endpoint anew for each attempt, so that a new URL, a rotation and a deletion apply to waiting copies.
@@ -93,6 +108,10 @@ impl EndpointDelivery {
             Some(endpoint) => return Ok(endpoint),
         };
         Err(Box::new(dead(reason, error)))
+    }
+
+    fn seen_failing(&self, endpoint: &Recipient) -> Duration {
+        self.failing.lock().called(&endpoint.id, endpoint.failing_for, Instant::now())
     }
 
     fn take_slot(&self, standing: EndpointStanding) -> Option<Slot<'_>> {

@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use metrics::counter;
 use outboxd_base::handler::{CallControl, Handled, Handler};
 use outboxd_core::endpoint_rules::{ENDPOINT_HEADER, ENDPOINTS_PER_TENANT_MAX, TENANT_HEADER, TEST_TOPIC};
+use outboxd_core::failure::is_dead_letter_event;
 use outboxd_core::{
     Claim, EndpointCopy, FollowUp, ORIGINAL_HEADER, Original, Outcome, Reason, TenantSource, endpoint_wants, one_line,
 };
@@ -23,6 +24,10 @@ pub(crate) struct EndpointFanOut {
 impl Handler for EndpointFanOut {
     async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
         let (plugin, message) = (&*self.version.name, &claim.message);
+        if is_dead_letter_event(message) {
+            let response_excerpt = Some("a dead-letter event is never sent to customer endpoints".into());
+            return Handled { response_excerpt, ..Handled::new(Outcome::Success) };
+        }
         let header = |name: &str| message.headers.iter().find(|(known, _)| known == name).map(|(_, value)| &**value);
         let topic = self.version.code.setup.shown_topic(message);
         // A replay or a test event is for one endpoint. A test event cannot know where this manifest expects the tenant.

@@ -1,5 +1,5 @@
 -- The first due messages of a topic whose keys take turns, each beside its key: ?1 topic, ?2 most messages, ?3 most lost
--- leases, ?4 has_turn.sql. It locks nothing.
+-- leases, ?4 has_turn.sql, ?5 whether to read only first attempts. It locks nothing.
 select
     m.id,
     m.`key`,
@@ -12,5 +12,6 @@ where m.topic = ?1
     and m.phase = _binary 'live'
     and m.available_at <= utc_timestamp(6)
     and m.lapses + (m.state = 'processing') <= ?3
+    and (not ?5 or {is_first_attempt})
 order by m.topic, m.phase, m.available_at, m.id
 limit ?2

@@ -93,6 +93,7 @@ pub(crate) fn of_shard(table: &TableName, shard: &Shard) -> Statements {
             &mut sql.endpoint_enable,
             &mut sql.endpoint_delete,
             &mut sql.endpoint_grant,
+            &mut sql.endpoint_counts,
         ],
     );
     sql

@@ -1,5 +1,5 @@
 -- Leases due messages and returns them: $1 topics, $2 slots per topic, $3 lease in milliseconds, $4 largest payload, $5
--- most lost leases.
+-- most lost leases, $6 whether to take only first attempts.
 -- The array is an InitPlan, which runs once: otherwise a plan could take more rows than the lanes have slots for. The
 -- update finds its rows by their place, which does not change while they are locked. now() is right, not
 -- clock_timestamp(): with a volatile bound the scan would read every future message of the topic.
@@ -32,6 +32,7 @@ where m.ctid = any (array(
             and o.state in ('pending', 'processing')
             and o.available_at <= now()
             and coalesce(o.lapses, 0)::bigint + case when o.state = 'processing' then 1 else 0 end <= $5
+            and (not $6 or {is_first_attempt})
             and {not_cancelled}
         order by o.available_at, o.id
         limit lane.slots
@@ -61,4 +62,8 @@ returning
     m.attempts::bigint as attempts,
     m.lapses::bigint as lapses,
     m.reason is not distinct from 'lapsed' as lapsed,
-    coalesce(m.expires_at <= now(), false) as expired
+    coalesce(m.expires_at <= now(), false) as expired,
+    {is_first_attempt} as is_first,
+    case when m.reason is not null then (m.history -> -1)::text end as last_entry,
+    m.expires_at::timestamptz as expires_at,
+    now() as now

@@ -1,6 +1,7 @@
 -- Leases due messages of topics that are ordered or limited by key and returns them: $1 topics, $2 slots per topic, $3
 -- lease in milliseconds, $4 largest payload, $5 most lost leases, $6 due messages to look at per topic, $7 failures in
--- a row of a key's target after which a single call tries it, $8 which of the topics are ordered.
+-- a row of a key's target after which a single call tries it, $8 which of the topics are ordered, $9 whether to take
+-- only first attempts.
 -- The statement is claim.sql, except that a message with a key must have its turn. Due messages without a turn are read
 -- in vain until they are held.
 update only {table} as m
@@ -38,6 +39,7 @@ where m.ctid = any (array(
                         and d.state in ('pending', 'processing')
                         and d.available_at <= now()
                         and coalesce(d.lapses, 0)::bigint + case when d.state = 'processing' then 1 else 0 end <= $5
+                        and (not $9 or {is_first_attempt})
                     order by d.available_at, d.id
                     limit $6
                 ) as w
@@ -92,6 +94,10 @@ returning
     m.lapses::bigint as lapses,
     m.reason is not distinct from 'lapsed' as lapsed,
     coalesce(m.expires_at <= now(), false) as expired,
+    {is_first_attempt} as is_first,
+    case when m.reason is not null then (m.history -> -1)::text end as last_entry,
+    m.expires_at::timestamptz as expires_at,
+    now() as now,
     -- The index of failing keys answers this; it is mostly empty.
     coalesce((select k.failures from {keys} as k where k.topic = m.topic and k.key = m.key and k.failures > 0), 0)::bigint
         as key_failures

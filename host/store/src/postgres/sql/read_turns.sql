@@ -1,7 +1,7 @@
 -- The keys of these topics that have something due or are free, each beside the messages that tell whose turn it is: $1
 -- topics, $2 due messages to look at per topic, $3 free keys per topic, $4 whether to read keys whose turn a message
--- has, $5 held messages per key. Keys that are missing for due messages are added; their rows have no place yet, and
--- the next statement sees them.
+-- has, $5 held messages per key, $6 whether only first attempts count as due. Keys that are missing for due messages are
+-- added; their rows have no place yet, and the next statement sees them.
 --
 -- Each key and message is looked up by itself: the planner expects one or two rows in each of these lists, and would
 -- otherwise join all of them with each other.
@@ -10,14 +10,16 @@ with lane as materialized (
 ),
 due as materialized (
     select
-        lane.number, k.place, k.version, o.topic, o.key, k.head, k.turns, k.free_at, k.failures, o.id, o.seq, o.state
+        lane.number, k.place, k.version, o.topic, o.key, k.head, k.turns, k.free_at, k.failures, o.id, o.seq, o.state,
+        o.is_first
     from lane
     cross join lateral (
-        select d.id, d.topic, d.key, d.seq, d.state
+        select d.id, d.topic, d.key, d.seq, d.state, {is_first_attempt} as is_first
         from {table} as d
         where d.topic = lane.topic
             and d.state in ('pending', 'processing')
             and d.available_at <= now()
+            and (not $6 or {is_first_attempt})
         order by d.available_at, d.id
         limit $2
     ) as o
@@ -55,16 +57,18 @@ asked as materialized (
     ) as free
 ),
 told as (
-    select due.number, due.place, due.version, due.head, due.turns, due.free_at, due.failures, due.id, due.seq, due.state, true as is_due
+    select due.number, due.place, due.version, due.head, due.turns, due.free_at, due.failures, due.id, due.seq, due.state, true as is_due,
+        due.is_first
     from due
     union all
-    select a.number, a.place, a.version, a.head, a.turns, a.free_at, a.failures, m.id, m.seq, m.state, m.available_at <= now()
+    select a.number, a.place, a.version, a.head, a.turns, a.free_at, a.failures, m.id, m.seq, m.state, m.available_at <= now(),
+        m.is_first
     from asked as a
     left join lateral (
-        (select t.id, t.seq, t.state, t.available_at from {table} as t where t.id = any (a.turns || a.head))
+        (select t.id, t.seq, t.state, t.available_at, {is_first_attempt} as is_first from {table} as t where t.id = any (a.turns || a.head))
         union all
         (
-            select w.id, w.seq, w.state, w.available_at
+            select w.id, w.seq, w.state, w.available_at, {is_first_attempt}
             from {table} as w
             where w.topic = a.topic
                 and w.key = a.key
@@ -74,7 +78,7 @@ told as (
         )
         union all
         (
-            select h.id, h.seq, h.state, h.available_at
+            select h.id, h.seq, h.state, h.available_at, {is_first_attempt}
             from {table} as h
             where h.topic = a.topic
                 and h.key = a.key
@@ -97,5 +101,6 @@ select
     told.id::text as id,
     told.seq,
     told.state,
-    told.is_due
+    told.is_due,
+    told.is_first
 from told

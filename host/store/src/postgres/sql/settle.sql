@@ -1,14 +1,15 @@
 -- Writes the transitions of messages whose lease is still held and returns them: $1 ids, $2 lease ids, $3 states (or
 -- 'deleted'), $4 milliseconds until due again, $5 reasons, $6 errors, $7 entries of the history, $8 which of them free
 -- their key, $9 milliseconds that their keys rest, $10 causes of the rests, $11 calls in a row of the key that its
--- target has failed (null: unchanged), $12 which of them are of an ordered topic.
+-- target has failed (null: unchanged), $12 which of them are of an ordered topic, $13 which are releases: their
+-- attempt is not spent, and lapses stay.
 -- The results of several messages of one key are added up first, since an update changes a row only once.
 with settled as (
     select *
     from unnest(
         $1::uuid[], $2::uuid[], $3::text[], $4::bigint[], $5::text[], $6::text[], $7::text[], $8::boolean[], $9::bigint[],
-        $10::text[], $11::bigint[], $12::boolean[]
-    ) as s (id, lease_id, state, after_ms, reason, error, entry, frees, rest_ms, cause, failures, in_order)
+        $10::text[], $11::bigint[], $12::boolean[], $13::boolean[]
+    ) as s (id, lease_id, state, after_ms, reason, error, entry, frees, rest_ms, cause, failures, in_order, is_release)
 ),
 deleted as (
     delete from {table} as m
@@ -25,7 +26,8 @@ updated as (
     set state = s.state,
         available_at = case when s.state = 'pending' then now() + s.after_ms * interval '1 millisecond' else m.available_at end,
         lease_id = null,
-        lapses = 0,
+        attempts = m.attempts - s.is_release::integer,
+        lapses = case when s.is_release then m.lapses else 0 end,
         reason = s.reason,
         last_error = s.error,
         delivered_at = case when s.state = 'delivered' then now() end,

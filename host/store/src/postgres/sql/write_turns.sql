@@ -7,7 +7,7 @@
 with decided as materialized (
     select *
     from jsonb_to_recordset($1::text::jsonb) as d (
-        place text, version text, head uuid, turns uuid[], given uuid[], held uuid[], is_over boolean
+        place text, version text, head uuid, turns uuid[], given uuid[], held uuid[], yielded uuid, is_over boolean
     )
 ),
 locked as materialized (
@@ -20,6 +20,9 @@ locked as materialized (
             and l.xmin::text = d.version
         for update skip locked
     ) as k
+    -- A slot is only taken from a message that no relay is claiming.
+    where d.yielded is null
+        or (select m.state = 'pending' from {table} as m where m.id = d.yielded for update skip locked)
 ),
 given as materialized (
     select m.id, m.state

@@ -1,4 +1,5 @@
--- Adds the missing keys of due messages: ?1 lanes as JSON, ?2 due messages to look at per lane.
+-- Adds the missing keys of due messages: ?1 lanes as JSON, ?2 due messages to look at per lane, ?3 whether only first
+-- attempts count as due.
 with clock (now) as materialized (select cast(round(unixepoch('now', 'subsec') * 1000) as integer))
 insert into {keys} (topic, key, free_at)
 select distinct o.topic, o.key, (select now from clock)
@@ -11,6 +12,7 @@ from json_each(?1) as lane,
             where o.topic = lane.value ->> 'topic'
                 and o.state in ('pending', 'processing')
                 and o.available_at <= (select now from clock)
+                and (not ?3 or {is_first_attempt})
             order by o.available_at, o.id
             limit ?2
         ) as head

@@ -1,6 +1,6 @@
 -- Leases due messages and returns them: ?1 lanes as JSON, ?2 slots of the largest lane, ?3 lease in milliseconds, ?4
--- largest payload, ?5 most lost leases. SQLite has no LATERAL: the rowids of each lane come as a JSON array, which is
--- then taken apart.
+-- largest payload, ?5 most lost leases, ?6 whether to take only first attempts. SQLite has no LATERAL: the rowids of each
+-- lane come as a JSON array, which is then taken apart.
 with clock (now) as materialized (select cast(round(unixepoch('now', 'subsec') * 1000) as integer))
 update {table} as m
 set state = 'processing',
@@ -24,6 +24,7 @@ where m.rowid in (
                     and o.state in ('pending', 'processing')
                     and o.available_at <= (select now from clock)
                     and o.lapses + (o.state = 'processing') <= ?5
+                    and (not ?6 or {is_first_attempt})
                     and {not_cancelled}
                 order by o.available_at, o.id
                 limit ?2
@@ -50,4 +51,8 @@ returning
     attempts,
     lapses,
     reason is 'lapsed' as lapsed,
-    coalesce(expires_at <= cast(round(unixepoch('now', 'subsec') * 1000) as integer), 0) as expired
+    coalesce(expires_at <= cast(round(unixepoch('now', 'subsec') * 1000) as integer), 0) as expired,
+    {is_first_attempt} as is_first,
+    case when reason is not null and json_valid(history) then history -> '$[#-1]' end as last_entry,
+    cast(expires_at as integer) as expires_at_ms,
+    available_at - ?3 as now_ms

@@ -1,6 +1,6 @@
 -- Leases due messages of topics that are ordered or limited by key and returns them: ?1 lanes as JSON, ?2 slots of the
 -- largest lane, ?3 lease in milliseconds, ?4 largest payload, ?5 most lost leases, ?6 due messages to look at per lane,
--- ?7 failures in a row of a key's target after which a single call tries it.
+-- ?7 failures in a row of a key's target after which a single call tries it, ?8 whether to take only first attempts.
 -- The statement is claim.sql, except that a message with a key must have its turn. Due messages without a turn are read
 -- in vain until they are held.
 with clock (now) as materialized (select cast(round(unixepoch('now', 'subsec') * 1000) as integer))
@@ -28,6 +28,7 @@ where m.id in (
                         and o.state in ('pending', 'processing')
                         and o.available_at <= (select now from clock)
                         and o.lapses + (o.state = 'processing') <= ?5
+                        and (not ?8 or {is_first_attempt})
                         and {not_cancelled}
                     order by o.available_at, o.id
                     limit ?6
@@ -71,4 +72,8 @@ returning
     lapses,
     coalesce((select k.failures from {keys} as k where k.topic = {table_unqualified}.topic and k.key = {table_unqualified}.key), 0) as key_failures,
     reason is 'lapsed' as lapsed,
-    coalesce(expires_at <= cast(round(unixepoch('now', 'subsec') * 1000) as integer), 0) as expired
+    coalesce(expires_at <= cast(round(unixepoch('now', 'subsec') * 1000) as integer), 0) as expired,
+    {is_first_attempt} as is_first,
+    case when reason is not null and json_valid(history) then history -> '$[#-1]' end as last_entry,
+    cast(expires_at as integer) as expires_at_ms,
+    available_at - ?3 as now_ms

@@ -1,6 +1,7 @@
 -- The keys of these lanes that have something due or are free, each beside the messages that tell whose turn it is: ?1
 -- lanes as JSON, ?2 due messages to look at per lane, ?3 free keys per lane, ?4 whether to read keys whose turn a
 -- message has, ?5 held messages per key. The keys whose turn the messages ?6 have (ids as JSON) are read too.
+-- If ?7 is set, only first attempts count as due.
 with clock (now) as materialized (select cast(round(unixepoch('now', 'subsec') * 1000) as integer)),
 due (lane, place, id) as materialized (
     select lane.key, k.rowid, o.id
@@ -13,6 +14,7 @@ due (lane, place, id) as materialized (
                 where o.topic = lane.value ->> 'topic'
                     and o.state in ('pending', 'processing')
                     and o.available_at <= (select now from clock)
+                    and (not ?7 or {is_first_attempt})
                 order by o.available_at, o.id
                 limit ?2
             ) as head
@@ -100,7 +102,8 @@ select
     m.id,
     m.rowid as seq,
     m.state,
-    m.available_at <= (select now from clock) as is_due
+    m.available_at <= (select now from clock) as is_due,
+    {is_first_attempt} as is_first
 from asked
 cross join {keys} as k
 left join told on told.place = asked.place

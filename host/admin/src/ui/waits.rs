@@ -1,0 +1,106 @@
+//! Says on a message's page what it waits for.
+
+use std::time::Duration;
+
+use maud::{Markup, html};
+use outboxd_base::handler::Route;
+use outboxd_base::times::span;
+use outboxd_core::{MessageId, Order, RestCause, State};
+use outboxd_store::{MessageDetail, StoreError};
+
+use super::layout::{link, moment, text};
+use crate::Admin;
+use crate::operations::story::{is_redriven_before, is_replayed_before};
+
+/// Lists everything that keeps a pending or held message from its next attempt. It is empty for other messages.
+pub async fn of(admin: &Admin, id: MessageId, message: &MessageDetail) -> Result<Markup, StoreError> {
+    let summary = &message.summary;
+    if !matches!(summary.state.as_str(), "pending" | "held") {
+        return Ok(html! {});
+    }
+    let route = admin.handlers.route(&summary.topic);
+    let mut waits = Vec::new();
+    if admin.snapshot.load().topics.iter().any(|stats| stats.topic == summary.topic && stats.paused) {
+        waits.push(html! { "An operator to resume its " a href="/#topics" { "paused topic" } "." });
+    }
+    if route.is_none() {
+        waits.push(html! { "A " a href="/#plugins" { "plugin" } " for its topic. This relay has none." });
+    }
+    if let Some(key) = &summary.key {
+        waits.extend(of_key(admin, id, message, key, route.as_ref()).await?);
+    }
+    if admin.store.statuses(&[id]).await?.iter().any(|status| !status.is_due) {
+        waits.push(of_delay(message));
+    }
+    if waits.is_empty() {
+        let has_rate = route.as_ref().is_some_and(|route| route.rate.is_some());
+        waits.push(html! { "A free slot of its plugin" @if has_rate { ", within the plugin's rate limit" } "." });
+    }
+    Ok(html! {
+        h2 { "Waits for" }
+        ul.rows.panel aria-label="Waits for" { @for wait in waits { li { div { (wait) } } } }
+        @if route.as_ref().is_some_and(Route::is_parked) {
+            p.caveat { "Its plugin is parked because it keeps failing. New messages are still tried, and failed ones wait without using attempts." }
+        }
+    })
+}
+
+fn of_delay(message: &MessageDetail) -> Markup {
+    let (summary, now) = (&message.summary, message.history.len());
+    let due = moment(summary.available_at_ms);
+    html! {
+        @if is_redriven_before(message, now) || is_replayed_before(message, now) {
+            "Its place in a redrive or replay. It is due " (due) "."
+        } @else if let Some(reason) = &summary.reason {
+            "Its retry after a failure with reason " code { (text(reason, 100)) } ". It is due " (due) " at the latest."
+        } @else {
+            "The delay that it was published with. It is due " (due) "."
+        }
+    }
+}
+
+async fn of_key(
+    admin: &Admin,
+    id: MessageId,
+    message: &MessageDetail,
+    key: &str,
+    route: Option<&Route>,
+) -> Result<Vec<Markup>, StoreError> {
+    let (topic, is_held) = (&message.summary.topic, message.summary.state == "held");
+    let wait = admin.store.key_wait(topic, key).await?;
+    let mut waits = Vec::from_iter(wait.pause.map(|(cause, left)| of_pause(topic, &cause, left)));
+    match (route.map(|route| route.order), wait.head) {
+        (Some(Order::ByKey { .. }), Some(head)) if head != id => {
+            let state = admin.store.statuses(&[head]).await?.pop().map(|status| status.state);
+            let keys = link("/keys", &[("topic", Some(topic)), ("state", Some("blocked"))]);
+            waits.push(html! {
+                "The " a href={ "/messages/" (head) } { "head of its key's queue" }
+                @match state {
+                    Some(State::Processing) => ", which is in flight.",
+                    Some(State::Pending | State::Held) => ", which is waiting too.",
+                    Some(State::Delivered) => ", which has just been delivered.",
+                    Some(State::Dead) | None => { ", which is dead or deleted, and " a href=(keys) { "blocks the key" } "." },
+                }
+            });
+        }
+        _ if is_held && waits.is_empty() => waits.push(html! { "A free slot of its key." }),
+        _ => {}
+    }
+    Ok(waits)
+}
+
+fn of_pause(topic: &str, cause: &str, left: Duration) -> Markup {
+    let why = [
+        (RestCause::Failures, "its circuit breaker is open"),
+        (RestCause::RetryAfter, "its target sent Retry-After"),
+        (RestCause::Plugin, "its plugin asked for it"),
+        (RestCause::Rate, "of its rate limit"),
+    ];
+    let why = why.iter().find(|(known, _)| known.as_str() == cause).map(|(_, why)| *why);
+    html! {
+        "Its key, which is " a href=(link("/keys", &[("topic", Some(topic)), ("state", Some("paused"))])) { "paused" }
+        " for up to " (span(left.as_millis() as u64))
+        @if let Some(why) = why { " because " (why) }
+        "."
+    }
+}

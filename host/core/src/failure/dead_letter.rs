@@ -1,0 +1,64 @@
+//! The event that tells the application about a dead letter.
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+
+use crate::follow_up::DEAD_LETTER_HEADER;
+use crate::{Draft, ERROR_BYTES_MAX, Message, Reason, safe_text};
+
+/// Builds the event for `topic`. Returns `None` if the message is such an event or descends from one, since a failing
+/// handler of events would otherwise loop. `error` must be redacted.
+pub fn dead_letter_event(topic: &str, message: &Message, reason: Reason, error: &str) -> Option<Draft> {
+    if has_header(message, DEAD_LETTER_HEADER) {
+        return None;
+    }
+    let id = message.id.to_string();
+    let data = json!({
+        "id": id,
+        "topic": &*message.topic,
+        "key": message.key,
+        "reason": reason.as_str(),
+        "error": safe_text(error, ERROR_BYTES_MAX),
+    });
+    Some(Draft {
+        topic: topic.into(),
+        payload: json!({ "type": "outboxd.message.dead", "data": data }).to_string(),
+        headers: BTreeMap::from([(DEAD_LETTER_HEADER.into(), id)]),
+        ..Draft::default()
+    })
+}
+
+/// Returns whether a message is such an event or a copy of one. A handler's follow-up is neither.
+pub fn is_dead_letter_event(message: &Message) -> bool {
+    has_header(message, DEAD_LETTER_HEADER) && !has_header(message, Draft::CAUSE_HEADER)
+}
+
+fn has_header(message: &Message, name: &str) -> bool {
+    message.headers.iter().any(|(known, _)| known == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::{MessageId, Payload};
+
+    fn published(draft: Draft) -> Message {
+        let (id, payload) = (MessageId(Uuid::nil()), Payload::Bytes(draft.payload.into_bytes()));
+        let headers = draft.headers.into_iter().collect();
+        Message { id, topic: draft.topic.into(), key: draft.key, payload, headers, created_at_ms: 0 }
+    }
+
+    #[test]
+    fn neither_an_event_nor_its_descendants_cause_another() {
+        let dies = |message: &Message| dead_letter_event("dead", message, Reason::Trap, "failed");
+        let event = published(dies(&published(Draft::default())).unwrap());
+        let child = published(Draft::default().caused_by(&event, 9).unwrap());
+        let grandchild = published(Draft::default().caused_by(&child, 9).unwrap());
+
+        assert_eq!([&event, &child, &grandchild].map(dies), [None, None, None]);
+        assert_eq!([&event, &child].map(is_dead_letter_event), [true, false]);
+    }
+}

@@ -1,0 +1,38 @@
+//! The failure policy: what a failed call may do to other messages.
+//!
+//! Any guess at who is to blame can be wrong, so a wrong guess has to be harmless. The policy therefore slows retries,
+//! and never first attempts:
+//!
+//! 1. Other messages' failures don't hold back a first attempt ([`RetryShare`], [`Ended::conclude`] for keys).
+//! 2. A call that may have had an effect uses an attempt ([`Health`]), and repeated releases back off.
+//! 3. A failure reaches only as far as its cause ([`Dependency`], [`Outages`]).
+//! 4. A bad deploy that has no effects dead-letters nothing, while a lone poison message still dies ([`Health`]).
+//! 5. When a cause has recovered, the messages that failed for it are retried ([`Sleepers`]).
+//! 6. No message is dead-lettered sooner than its retry policy implies ([`Wait`]).
+//! 7. Whatever waits is visible: it is `pending` or `held`, and its history says why.
+
+mod conclude;
+mod dead_letter;
+mod dependency;
+mod health;
+mod outages;
+mod share;
+mod sleepers;
+mod streak;
+mod wait;
+
+pub use conclude::{Conclusion, Ended};
+pub use dead_letter::{dead_letter_event, is_dead_letter_event};
+pub use dependency::{Contacts, Dependency};
+pub use health::{Admission, Fault, Health};
+pub use outages::{Outage, Outages};
+pub use share::{Pick, RetryShare, retry_slots};
+pub use sleepers::{Position, Sleeper, Sleepers};
+pub use streak::Streak;
+pub use wait::{LastAttempt, Past, Wait};
+
+/// A moment for a test to start from.
+#[cfg(test)]
+pub(crate) fn moment() -> std::time::Instant {
+    std::time::Instant::now()
+}

@@ -1,0 +1,201 @@
+//! Tracks which of each plugin's dependencies are down, and when they recovered.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::{Contacts, Dependency, Streak};
+
+/// Failures in a row mean nothing until they have lasted this long.
+const LASTING: Duration = Duration::from_secs(5);
+/// A dependency is down after this many failures in a row. Its next success then wakes the messages that wait for it.
+pub(super) const DOWN_AFTER: u32 = 5;
+/// Retries are slowed after the first attempts of this many messages in a row have failed.
+const SLOWED_AFTER: u32 = 20;
+/// The shortest and the longest interval between probes. It is a sixtieth of the outage so far.
+const PROBE_EVERY: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(15));
+/// A dependency is forgotten after this long without a call or a look at it.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
+/// The most dependencies of one plugin that are tracked. Messages may name any number of origins.
+const DEPENDENCIES_MAX: usize = 100_000;
+
+/// What one relay has seen of the dependencies that failed lately. Its outboxes share it.
+#[derive(Debug, Default)]
+pub struct Outages {
+    plugins: BTreeMap<Arc<str>, BTreeMap<Dependency, Record>>,
+    next_cleanup: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Record {
+    streak: Option<Streak>,
+    /// The rows of waiting messages show that it was down, and this relay has seen no success since.
+    was_down: bool,
+    is_slowed: bool,
+    last_call: Instant,
+    last_look: Instant,
+    recovered_at: Option<Instant>,
+}
+
+/// The state of a dependency after a failure.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Outage {
+    /// How long it has been failing for all messages, if it has.
+    pub lasted: Option<Duration>,
+    /// Whether this failure is the first that is slowed.
+    pub is_new: bool,
+    /// Whether it has failed so often that logging each failure would flood the log.
+    pub is_noisy: bool,
+}
+
+/// What to do with the messages that wait for a dependency.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Status {
+    Wait,
+    /// It is down, and no call has tried it lately.
+    Probe,
+    Recovered(Instant),
+}
+
+impl Outages {
+    /// Records a failed attempt.
+    pub fn failed(&mut self, plugin: &Arc<str>, cause: Dependency, is_first_attempt: bool, now: Instant) -> Outage {
+        let Some(record) = self.record(plugin, cause, now) else { return Outage::default() };
+        let streak = Streak::after(record.streak, is_first_attempt, now);
+        let lasted = Some(streak.lasted(now)).filter(|lasted| streak.messages >= SLOWED_AFTER && *lasted >= LASTING);
+        let is_new = lasted.is_some() && !record.is_slowed;
+        *record =
+            Record { streak: Some(streak), is_slowed: lasted.is_some(), last_call: now, last_look: now, ..*record };
+        Outage { lasted, is_new, is_noisy: streak.is_long() }
+    }
+
+    /// Records a success, and returns how long the outage that it ends had lasted, if retries were slowed.
+    pub fn succeeded(&mut self, plugin: &str, contacts: &Contacts, now: Instant) -> Option<Duration> {
+        self.clean_up(now);
+        let (records, mut ended) = (self.plugins.get_mut(plugin)?, None);
+        for dependency in contacts.all() {
+            let Some(record) = records.get_mut(&dependency) else { continue };
+            if record.is_down(now) {
+                record.recovered_at = Some(now);
+            }
+            ended = ended.max(record.streak.filter(|_| record.is_slowed).map(|streak| streak.lasted(now)));
+            *record = Record { streak: None, was_down: false, is_slowed: false, ..*record };
+            if record.recovered_at.is_none() {
+                records.remove(&dependency);
+            }
+        }
+        ended
+    }
+
+    /// Notes that a message has been waiting for `age` for a dependency that was down, perhaps for another relay.
+    pub(super) fn adopt(&mut self, plugin: &Arc<str>, cause: Dependency, age: Duration, now: Instant) {
+        let Some(record) = self.record(plugin, cause, now) else { return };
+        record.was_down |= record.recovered_at.is_none_or(|at| now.saturating_duration_since(at) > age);
+    }
+
+    /// Notes that a message was woken as a probe, so that other topics and outboxes send none.
+    pub(super) fn probed(&mut self, plugin: &Arc<str>, cause: Dependency, now: Instant) {
+        if let Some(record) = self.record(plugin, cause, now) {
+            record.last_call = now;
+        }
+    }
+
+    pub(super) fn status(&mut self, plugin: &str, cause: Dependency, now: Instant) -> Status {
+        let Some(record) = self.plugins.get_mut(plugin).and_then(|records| records.get_mut(&cause)) else {
+            return Status::Wait;
+        };
+        record.last_look = now;
+        let lasted = record.streak.map_or(Duration::ZERO, |streak| streak.lasted(now));
+        match record.recovered_at {
+            // A few failures don't end a recovery, since some of the woken messages may be bad.
+            Some(at) if !record.was_down && !record.streak.is_some_and(Streak::is_long) => Status::Recovered(at),
+            _ if record.is_down(now) && now >= record.last_call + (lasted / 60).clamp(PROBE_EVERY.0, PROBE_EVERY.1) => {
+                Status::Probe
+            }
+            _ => Status::Wait,
+        }
+    }
+
+    fn record(&mut self, plugin: &Arc<str>, cause: Dependency, now: Instant) -> Option<&mut Record> {
+        self.clean_up(now);
+        let records = self.plugins.entry(plugin.clone()).or_default();
+        if records.len() >= DEPENDENCIES_MAX {
+            return records.get_mut(&cause);
+        }
+        let (last_call, last_look) = (now, now);
+        let new = Record { streak: None, was_down: false, is_slowed: false, last_call, last_look, recovered_at: None };
+        Some(records.entry(cause).or_insert(new))
+    }
+
+    fn clean_up(&mut self, now: Instant) {
+        if self.next_cleanup.is_some_and(|next| now < next) {
+            return;
+        }
+        self.next_cleanup = Some(now + FORGOTTEN_AFTER / 60);
+        self.plugins.retain(|_, records| {
+            records.retain(|_, record| now < record.last_look + FORGOTTEN_AFTER);
+            !records.is_empty()
+        });
+    }
+}
+
+impl Record {
+    fn is_down(&self, now: Instant) -> bool {
+        self.was_down
+            || self.streak.is_some_and(|streak| streak.failures >= DOWN_AFTER && streak.lasted(now) >= LASTING)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::failure::moment;
+
+    fn using(dependency: Dependency) -> Contacts {
+        let mut contacts = Contacts::default();
+        contacts.add(dependency);
+        contacts
+    }
+
+    #[test]
+    fn only_lasting_failures_of_many_first_attempts_are_an_outage() {
+        let (plugin, cause, now) = ("shop".into(), Dependency::PLUGIN, moment());
+        let after = |is_first, lasted| {
+            let mut outages = Outages::default();
+            (0..SLOWED_AFTER).for_each(|_| _ = outages.failed(&plugin, cause, is_first, now));
+            outages.failed(&plugin, cause, is_first, now + lasted).lasted
+        };
+
+        assert_eq!(
+            [after(true, LASTING), after(true, LASTING / 2), after(false, LASTING)],
+            [Some(LASTING), None, None]
+        );
+    }
+
+    #[test]
+    fn an_outage_ends_only_with_a_success_that_used_its_dependency() {
+        let (plugin, now, mut outages) = ("shop".into(), moment(), Outages::default());
+        let (down, other, later) = (Dependency::origin(&"a"), Dependency::origin(&"b"), now + LASTING);
+        (0..DOWN_AFTER).for_each(|_| _ = outages.failed(&plugin, down, true, now));
+
+        outages.succeeded(&plugin, &using(other), later);
+        outages.succeeded("mail", &using(down), later);
+        assert_eq!(outages.status(&plugin, down, later), Status::Probe);
+
+        outages.succeeded(&plugin, &using(down), later);
+        assert_eq!(outages.status(&plugin, down, later), Status::Recovered(later));
+    }
+
+    #[test]
+    fn scattered_failures_leave_nothing_behind() {
+        let (plugin, now, mut outages) = ("shop".into(), moment(), Outages::default());
+
+        outages.failed(&plugin, Dependency::PLUGIN, true, now);
+        outages.failed(&plugin, Dependency::origin(&"never used again"), true, now);
+        outages.succeeded(&plugin, &Contacts::default(), now);
+        assert_eq!(outages.status(&plugin, Dependency::PLUGIN, now), Status::Wait);
+
+        outages.succeeded(&plugin, &Contacts::default(), now + FORGOTTEN_AFTER);
+        assert!(outages.plugins.is_empty());
+    }
+}

@@ -1,0 +1,45 @@
+//! Parses `retry.dead_letter_topic`, which gets an event for each of the plugin's dead letters.
+//!
+//! It is read by itself, because [`super::Manifest`] is released and cannot get another field.
+
+use outboxd_base::toml_reader::Reader;
+use outboxd_core::endpoint_rules::COPY_TOPIC_SUFFIX;
+use outboxd_core::{Draft, TopicPattern};
+
+const KEY: &str = "dead_letter_topic";
+
+/// Returns the dead-letter topic of a manifest that has been parsed without an error.
+pub fn dead_letter_topic(manifest: &str) -> Option<String> {
+    read(&Reader::parse("", manifest).ok()?)
+}
+
+pub(super) fn read(reader: &Reader) -> Option<String> {
+    let retry = reader.section("retry");
+    let topic = retry.string(KEY)?;
+    let checked = match TopicPattern::parse(&topic) {
+        Ok(TopicPattern::Exact(_)) if !topic.ends_with(COPY_TOPIC_SUFFIX) => {
+            Draft { topic: topic.clone(), payload: "{}".into(), ..Draft::default() }.check(u64::MAX)
+        }
+        Ok(_) => Err(format!("{topic:?} cannot be published to; name one topic, such as \"orders.dead\"")),
+        Err(why) => Err(why),
+    };
+    checked.map_err(|why| retry.error(KEY, why)).ok().map(|()| topic)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::tests::parse;
+
+    #[test]
+    fn it_names_exactly_one_topic() {
+        let manifest = |topic: &str| format!("[retry]\ndead_letter_topic = {topic:?}");
+
+        assert!(parse(&manifest("orders.dead")).is_ok());
+        assert_eq!(dead_letter_topic(&manifest("orders.dead")).as_deref(), Some("orders.dead"));
+        assert_eq!(dead_letter_topic(""), None);
+        for topic in ["", "orders.*", "hooks/@endpoints", &"x".repeat(256)] {
+            assert!(parse(&manifest(topic)).unwrap_err()[0].contains("dead_letter_topic"), "{topic}");
+        }
+    }
+}

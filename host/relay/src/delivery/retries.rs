@@ -1,0 +1,181 @@
+//! Claims messages so that a plugin's retries leave slots for its first attempts.
+//!
+//! A claim takes the oldest messages up to the retries' share, which is usually all that it needs. If more are due, it
+//! then takes only first attempts, and finally any others for the slots that are still spare.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use outboxd_core::failure::{Past, Pick, RetryShare};
+use outboxd_core::{Lane, Order};
+use outboxd_store::{ClaimTerms, Claimed, OutboxRetries, OutboxStore, StoreError};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::lanes::Grant;
+use super::next::ClaimRequest;
+
+/// No index leads to first attempts, so a search for them reads every due retry. If that took this long and found too
+/// few, it is left out for ten times as long, up to the second bound.
+const SLOW_SEARCH: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
+
+/// A search of many topics ends after this time, since no other plugin gets messages meanwhile. The next one resumes it.
+const SEARCH_MAX: Duration = Duration::from_millis(100);
+
+/// Each plugin's retries that are running or queued, across all outboxes of a relay.
+#[derive(Default)]
+pub struct RetryCounts(Mutex<BTreeMap<Arc<str>, usize>>);
+
+/// A retry that is running or queued, until this is dropped.
+pub struct HeldRetry(Arc<RetryCounts>, Arc<str>);
+
+impl RetryCounts {
+    pub fn hold(self: &Arc<Self>, plugin: &Arc<str>) -> HeldRetry {
+        *self.0.lock().entry(plugin.clone()).or_default() += 1;
+        HeldRetry(self.clone(), plugin.clone())
+    }
+
+    fn of(&self, plugin: &str) -> usize {
+        self.0.lock().get(plugin).copied().unwrap_or(0)
+    }
+}
+
+impl Drop for HeldRetry {
+    fn drop(&mut self) {
+        self.0.0.lock().entry(self.1.clone()).and_modify(|count| *count -= 1);
+    }
+}
+
+/// Makes the claims of one outbox.
+#[derive(Default)]
+pub struct Claimer {
+    /// Whether most of the oldest due messages were retries in the last claim.
+    is_crowded: bool,
+    /// The number of each plugin's claims.
+    rounds: BTreeMap<Arc<str>, usize>,
+    no_search_until: Option<Instant>,
+    /// The topics that an unfinished search has passed.
+    searched: HashSet<Arc<str>>,
+}
+
+/// The messages of a claim so far.
+#[derive(Default)]
+struct Taken {
+    claimed: Claimed,
+    pasts: Vec<Past>,
+    by_topic: HashMap<Arc<str>, usize>,
+    /// The topics that have nothing more due.
+    drained: HashSet<Arc<str>>,
+}
+
+impl Claimer {
+    /// Claims messages, and returns the past of each in the same order.
+    pub async fn claim(
+        &mut self,
+        store: &dyn OutboxStore,
+        ClaimRequest { lanes, grants, .. }: &ClaimRequest,
+        retries: &RetryCounts,
+        terms: ClaimTerms,
+    ) -> Result<(Claimed, Vec<Past>), StoreError> {
+        let Some(store) = store.retries() else {
+            let claimed = store.claim(lanes, terms.lease, terms.lapses_max).await?;
+            let pasts = claimed.claims.iter().map(|claim| Past { is_retry: claim.attempt.0 > 1, ..Past::default() });
+            let pasts = pasts.collect();
+            return Ok((claimed, pasts));
+        };
+        let mut shares: Vec<(&Grant, RetryShare)> = grants.iter().map(|one| (one, self.share(one, retries))).collect();
+        let mut taken = Taken::default();
+        let oldest = shares.iter().flat_map(|(grant, share)| grant.lanes(&grant.topics, share.contended, 0));
+        taken.take(store, oldest.collect(), terms).await?;
+        if !taken.pasts.is_empty() {
+            self.is_crowded = 2 * taken.pasts.iter().filter(|past| past.is_retry).count() > taken.pasts.len();
+        }
+
+        shares.retain(|(grant, share)| share.contended < grant.slots);
+        let before: Vec<usize> = shares.iter().map(|(grant, _)| taken.count(grant)).collect();
+        if !shares.is_empty() && self.no_search_until.is_none_or(|until| Instant::now() >= until) {
+            let grants: Vec<&Grant> = shares.iter().map(|(grant, _)| *grant).collect();
+            self.search(store, &grants, &mut taken, ClaimTerms { pick: Pick::FirstAttempts, ..terms }).await?;
+        }
+        let spare = shares.iter().zip(before).flat_map(|((grant, share), before)| {
+            taken.lanes(grant, share.spare.saturating_sub(before), grant.topics.iter())
+        });
+        taken.take(store, spare.collect(), terms).await?;
+        Ok((taken.claimed, taken.pasts))
+    }
+
+    fn share(&mut self, grant: &Grant, retries: &RetryCounts) -> RetryShare {
+        // A plugin that prefetches soon gets through a few retries, and its workers limit those that hang.
+        if grant.slots > grant.idle && !self.is_crowded {
+            return RetryShare { contended: grant.slots, spare: grant.slots };
+        }
+        let round = self.rounds.entry(grant.plugin.clone()).or_default();
+        *round = round.wrapping_add(1);
+        RetryShare::of(grant.held, retries.of(&grant.plugin), grant.slots, *round)
+    }
+
+    /// Claims first attempts until the slots are full or all topics are searched. It starts with the topics that became
+    /// due last, since retries keep theirs due for long.
+    async fn search(
+        &mut self,
+        store: &dyn OutboxRetries,
+        grants: &[&Grant],
+        taken: &mut Taken,
+        terms: ClaimTerms,
+    ) -> Result<(), StoreError> {
+        let started = Instant::now();
+        while started.elapsed() < SEARCH_MAX {
+            let left = |(topic, _): &&(Arc<str>, Order)| !self.searched.contains(topic);
+            let lanes =
+                grants.iter().flat_map(|one| taken.lanes(one, usize::MAX, one.topics.iter().rev().filter(left)));
+            let lanes: Vec<Lane> = lanes.collect();
+            if lanes.is_empty() {
+                self.searched.clear();
+                break;
+            }
+            self.searched.extend(lanes.iter().map(|lane| lane.topic.clone()));
+            taken.take(store, lanes, terms).await?;
+        }
+        let (took, is_short) = (started.elapsed(), grants.iter().any(|grant| taken.count(grant) < grant.slots));
+        self.no_search_until = (is_short && took >= SLOW_SEARCH.0).then(|| started + (10 * took).min(SLOW_SEARCH.1));
+        Ok(())
+    }
+}
+
+impl Taken {
+    fn count(&self, grant: &Grant) -> usize {
+        grant.topics.iter().filter_map(|(topic, _)| self.by_topic.get(topic)).sum()
+    }
+
+    /// Spreads at most so many of the plugin's remaining slots over these topics.
+    fn lanes<'a>(&self, grant: &Grant, most: usize, topics: impl Iterator<Item = &'a (Arc<str>, Order)>) -> Vec<Lane> {
+        let taken = self.count(grant);
+        let slots = grant.slots.saturating_sub(taken).min(most);
+        let topics: Vec<_> = topics.filter(|(topic, _)| !self.drained.contains(topic)).take(slots).cloned().collect();
+        grant.lanes(&topics, slots, taken)
+    }
+
+    async fn take(&mut self, store: &dyn OutboxRetries, lanes: Vec<Lane>, terms: ClaimTerms) -> Result<(), StoreError> {
+        if lanes.is_empty() {
+            return Ok(());
+        }
+        let (Claimed { mut claims, more }, mut pasts) = match store.claim_with(&lanes, terms).await {
+            Ok(claimed) => claimed,
+            Err(error) if self.pasts.is_empty() => return Err(error),
+            // The messages that are leased already must not be dropped.
+            Err(_) => Default::default(),
+        };
+        for Lane { topic, slots, .. } in lanes {
+            let found = claims.iter().filter(|claim| claim.message.topic == topic).count();
+            if found < slots as usize && terms.pick != Pick::FirstAttempts {
+                self.drained.insert(topic.clone());
+            }
+            *self.by_topic.entry(topic).or_default() += found;
+        }
+        self.claimed.claims.append(&mut claims);
+        self.claimed.more |= more;
+        self.pasts.append(&mut pasts);
+        Ok(())
+    }
+}

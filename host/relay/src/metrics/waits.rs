@@ -1,0 +1,84 @@
+//! Gauges for what the lag does not show: messages that have failed or are held, and failing customer endpoints.
+
+use std::time::Duration;
+
+use metrics::{Label, gauge};
+use outboxd_core::endpoint_rules::COPY_TOPIC_SUFFIX;
+use outboxd_store::{EndpointCounts, OutboxAdmin, StoreError, TopicStats, TopicWaits};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::time::Instant;
+
+/// An endpoint counts as newly failing for this long. Some customers' endpoints are always broken, so only new failures
+/// can show a common cause.
+const NEWLY_FAILING_FOR: Duration = Duration::from_secs(6 * 3600);
+
+/// Passes an outbox's last reading from the task that counts to the one that exports the gauges of several outboxes.
+#[derive(Default)]
+pub struct LatestWaits(Mutex<Waits>);
+
+impl LatestWaits {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Waits> {
+        self.0.lock()
+    }
+}
+
+/// One reading of an outbox.
+#[derive(Clone, Default)]
+pub(super) struct Waits {
+    topics: Vec<TopicWaits>,
+    read_at: Option<Instant>,
+    /// `None` until the outbox has had a message for an endpoint.
+    pub(super) endpoints: Option<EndpointCounts>,
+}
+
+/// The ages of a topic's oldest waiting messages.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Ages {
+    failed: Duration,
+    held: Duration,
+}
+
+impl Waits {
+    /// Runs only the statements that the counts give a reason for. What an error leaves unread keeps its last value.
+    pub(super) async fn read(&mut self, store: &dyn OutboxAdmin, counts: &[TopicStats]) -> Result<(), StoreError> {
+        let may_wait = |stats: &TopicStats| stats.held > 0 || (stats.live() > 0 && stats.last_error.is_some());
+        self.topics = if counts.iter().any(may_wait) { store.waits().await? } else { Vec::new() };
+        self.read_at = Some(Instant::now());
+        if self.endpoints.is_some() || counts.iter().any(|stats| stats.topic.ends_with(COPY_TOPIC_SUFFIX)) {
+            self.endpoints = Some(store.endpoint_counts(NEWLY_FAILING_FOR).await?);
+        }
+        Ok(())
+    }
+
+    /// The ages keep growing after the reading, because an idle outbox is not read again for minutes.
+    pub(super) fn ages(&self, topic: &str) -> Ages {
+        let Some((waits, read_at)) = self.topics.iter().find(|waits| waits.topic == topic).zip(self.read_at) else {
+            return Ages::default();
+        };
+        let now = |age: Option<Duration>| age.map_or(Duration::ZERO, |age| age + read_at.elapsed());
+        Ages { failed: now(waits.failed), held: now(waits.held) }
+    }
+}
+
+impl Ages {
+    pub(super) fn longest(self, other: Ages) -> Ages {
+        Ages { failed: self.failed.max(other.failed), held: self.held.max(other.held) }
+    }
+
+    pub(super) fn export(self, labels: &[Label]) {
+        for (cause, age) in [("failure", self.failed), ("key", self.held)] {
+            gauge!("outboxd_oldest_waiting_seconds", with(labels, "cause", cause)).set(age.as_secs_f64());
+        }
+    }
+}
+
+pub(super) fn export_endpoints(labels: &[Label], counts: EndpointCounts) {
+    let EndpointCounts { healthy, newly_failing, failing, .. } = counts;
+    for (state, count) in [("healthy", healthy), ("newly-failing", newly_failing), ("failing", failing)] {
+        gauge!("outboxd_endpoints", with(labels, "state", state)).set(count as f64);
+    }
+}
+
+fn with(labels: &[Label], name: &'static str, value: &'static str) -> Vec<Label> {
+    labels.iter().cloned().chain([Label::new(name, value)]).collect()
+}

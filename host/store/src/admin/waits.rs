@@ -1,0 +1,76 @@
+//! What unfinished messages wait for, and for how long.
+
+use std::time::Duration;
+
+use outboxd_core::MessageId;
+
+use crate::text::Text;
+
+/// The longest waits of a topic's messages that its lag does not show. Ages are on the database's clock.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TopicWaits {
+    pub topic: String,
+    /// The age of the oldest unfinished message that has failed, from the first attempt in its history. A redrive or a
+    /// replay starts anew.
+    pub failed: Option<Duration>,
+    /// The age of the oldest message that is held for its key, from when it became due.
+    pub held: Option<Duration>,
+}
+
+/// What keeps the messages of one key waiting.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyWait {
+    /// The head of an ordered key's queue. For a limited key, it only marks that no slot is free.
+    pub head: Option<MessageId>,
+    /// While the key is paused: the name of the cause, and the time that is left.
+    pub pause: Option<(String, Duration)>,
+}
+
+/// The enabled customer endpoints, by the result of their last attempt.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EndpointCounts {
+    /// This includes those that have had no attempt.
+    pub healthy: u64,
+    pub newly_failing: u64,
+    /// Those that have been failing for longer.
+    pub failing: u64,
+}
+
+fn duration(ms: i64) -> Duration {
+    Duration::from_millis(ms.max(0).unsigned_abs())
+}
+
+impl TopicWaits {
+    /// Reads the result of `waits.sql`.
+    pub(crate) fn from_rows(rows: Vec<(Text, Option<i64>, Option<i64>)>) -> Vec<TopicWaits> {
+        let waits = rows.into_iter().map(|(topic, failed_ms, held_ms)| TopicWaits {
+            topic: topic.0,
+            failed: failed_ms.map(duration),
+            held: held_ms.map(duration),
+        });
+        waits.filter(|waits| waits.failed.or(waits.held).is_some()).collect()
+    }
+}
+
+impl KeyWait {
+    /// Reads the result of `key_wait.sql`.
+    pub(crate) fn from_rows(mut rows: Vec<(Option<Text>, Option<Text>, i64)>) -> KeyWait {
+        let Some((head, cause, left_ms)) = rows.pop() else { return KeyWait::default() };
+        KeyWait {
+            head: head.and_then(|head| head.0.parse().ok()).map(MessageId),
+            pause: cause.filter(|_| left_ms > 0).map(|cause| (cause.0, duration(left_ms))),
+        }
+    }
+}
+
+impl EndpointCounts {
+    /// Reads the result of `endpoint_counts.sql`.
+    pub(crate) fn from_rows(mut rows: Vec<(i64, i64, i64)>) -> EndpointCounts {
+        let (enabled, failing, newly) = rows.pop().unwrap_or_default();
+        let [healthy, newly_failing, failing] = [enabled - failing, newly, failing - newly].map(i64::unsigned_abs);
+        EndpointCounts { healthy, newly_failing, failing }
+    }
+}

@@ -1,0 +1,9 @@
+-- Held first attempts of a key, in the form of read_messages.sql: ?1 topic, ?2 key, ?3 most messages, ?4 asc or desc.
+select `key`, hex(id) as id, seq, state, available_at <= utc_timestamp(6) as is_due, true as is_first
+from {table} force index (waiting)
+where `key` = ?2
+    and topic = ?1
+    and phase = _binary 'held'
+    and {is_first_attempt}
+order by `key` ?4, topic ?4, phase ?4, seq ?4
+limit ?3

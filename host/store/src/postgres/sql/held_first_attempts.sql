@@ -1,0 +1,28 @@
+-- Held first attempts of keys: $1 places of the keys, $2 for each whether it needs the newest one instead of the oldest
+-- ones, $3 messages per key.
+select asked.place, m.id::text as id, m.seq
+from unnest($1::text[], $2::boolean[]) as asked (place, is_probe)
+cross join lateral (select l.topic, l.key from {keys} as l where l.ctid = asked.place::tid limit 1) as k
+cross join lateral (
+    (
+        select h.id, h.seq
+        from {table} as h
+        where h.topic = k.topic
+            and h.key = k.key
+            and h.state = 'held'
+            and {is_first_attempt}
+        order by h.seq, h.id
+        limit case when asked.is_probe then 0 else $3 end
+    )
+    union all
+    (
+        select h.id, h.seq
+        from {table} as h
+        where h.topic = k.topic
+            and h.key = k.key
+            and h.state = 'held'
+            and {is_first_attempt}
+        order by h.seq desc, h.id desc
+        limit case when asked.is_probe then 1 else 0 end
+    )
+) as m

@@ -1,0 +1,15 @@
+-- Makes pending messages due now, unless they have moved or are locked: $1 ids, $2 their due times in microseconds.
+update only {table} as m
+set available_at = now()
+where m.ctid = any (array(
+    select unmoved.place
+    from unnest($1::uuid[], $2::bigint[]) as asked (id, due_us)
+    cross join lateral (
+        select o.ctid as place
+        from only {table} as o
+        where o.id = asked.id
+            and o.state || '' = 'pending'
+            and (extract(epoch from o.available_at::timestamptz) * 1000000)::bigint = asked.due_us
+        for update skip locked
+    ) as unmoved
+))

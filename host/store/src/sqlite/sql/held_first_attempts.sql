@@ -1,0 +1,24 @@
+-- Held first attempts of a key: ?1 its rowid, ?2 how many of the oldest, ?3 how many of the newest.
+select *
+from (
+    select o.id, o.rowid as seq
+    from {table} as o
+    where o.topic = (select k.topic from {keys} as k where k.rowid = ?1)
+        and o.key = (select k.key from {keys} as k where k.rowid = ?1)
+        and o.state = 'held'
+        and {is_first_attempt}
+    order by o.rowid
+    limit ?2
+)
+union all
+select *
+from (
+    select o.id, o.rowid as seq
+    from {table} as o
+    where o.topic = (select k.topic from {keys} as k where k.rowid = ?1)
+        and o.key = (select k.key from {keys} as k where k.rowid = ?1)
+        and o.state = 'held'
+        and {is_first_attempt}
+    order by o.rowid desc
+    limit ?3
+)

@@ -1,0 +1,11 @@
+-- Makes pending messages due now, unless they have moved: ?1 their due times in microseconds by id, as JSON.
+update {table} as m
+set available_at = cast(round(unixepoch('now', 'subsec') * 1000) as integer)
+where m.rowid in (
+    select o.rowid
+    from json_each(?1) as asked
+    cross join {table} as o
+    where o.id = asked.key
+        and +o.state = 'pending'
+        and o.available_at * 1000 = asked.value
+)

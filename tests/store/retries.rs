@@ -1,0 +1,214 @@
+//! What the failure policy needs from a store: first attempts, the past of a message, waking, and dead-letter events.
+
+use std::time::Duration;
+
+use outboxd_core::failure::{Dependency, Past, Pick, Sleeper, Wait};
+use outboxd_core::{
+    Claim, Draft, KEY_FAILURES_MAX, Lane, LeaseStatus, MessageId, Order, Reason, Rest, Settlement, State, Transition,
+};
+use outboxd_store::{ClaimTerms, Note, Notes, OutboxRetries, Selection, SleeperPage};
+
+use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement};
+use crate::keys::BLOCK;
+use crate::limits::{MINUTE, TWO};
+
+on_every_store! {
+    a_claim_of_first_attempts_passes_any_number_of_due_retries
+    a_claim_returns_what_the_last_result_noted
+    sleepers_are_read_in_pages_and_woken_once
+    a_delay_that_an_operator_set_is_not_a_wait
+    a_failed_message_that_is_released_frees_its_limited_key
+    held_retries_leave_half_of_a_keys_slots_to_first_attempts
+    an_unclaimed_retry_leaves_its_keys_slot_to_a_first_attempt
+    a_keys_probe_is_its_newest_first_attempt
+    a_dead_letter_and_its_event_are_written_together_or_not_at_all
+}
+
+impl TestStore {
+    fn retries(&self) -> &dyn OutboxRetries {
+        self.outbox.retries().unwrap()
+    }
+
+    async fn claim_picking(&self, pick: Pick, slots: u32, order: Order) -> (Vec<Claim>, Vec<Past>) {
+        let terms = ClaimTerms { lease: LEASE, lapses_max: LAPSES_MAX, pick };
+        let (claimed, pasts) = self.retries().claim_with(&[Lane::new(TOPIC, slots, order)], terms).await.unwrap();
+        (claimed.claims, pasts)
+    }
+
+    /// Retries or releases a message, with a note of its wait.
+    async fn put_to_sleep(&self, claim: &Claim, transition: Transition) -> Wait {
+        let (Transition::Pending { after, .. } | Transition::Released { after, .. }) = transition else { panic!() };
+        let wait = Wait {
+            cause: Dependency::broker("mail"),
+            delay_ms: after.as_millis() as u64,
+            releases: 2,
+            ..Wait::default()
+        };
+        let (notes, result) =
+            (Notes::from([(claim.message.id, Note::Wait(wait))]), [settlement(claim, transition.clone())]);
+        let statuses = match transition {
+            Transition::Released { .. } => self.retries().release_with(&result, &notes).await,
+            _ => self.retries().settle_with(&result, &notes).await,
+        };
+        assert_eq!(statuses.unwrap(), [LeaseStatus::Held]);
+        wait
+    }
+
+    async fn sleepers(&self, after: Option<&Sleeper>, limit: u32) -> Vec<Sleeper> {
+        let page = SleeperPage { topic: TOPIC, after: after.map(|last| last.position), within: 60 * MINUTE, limit };
+        self.retries().sleepers(page).await.unwrap()
+    }
+
+    /// Fails the first attempt of every message of a topic, which leaves it due.
+    async fn fail_all(&self, count: usize, order: Order) {
+        let mut failed = Vec::new();
+        while failed.len() < count {
+            let claims = self.claim_picking(Pick::OLDEST, 500, order).await.0;
+            self.outbox
+                .settle(&Vec::from_iter(claims.iter().map(|claim| settlement(claim, retry(MINUTE)))))
+                .await
+                .unwrap();
+            failed.extend(claims);
+        }
+        self.age(2 * MINUTE).await;
+    }
+}
+
+fn sleeping(sleepers: &[Sleeper]) -> Vec<MessageId> {
+    sleepers.iter().map(|sleeper| sleeper.position.id).collect()
+}
+
+fn released(after: Duration) -> Transition {
+    Transition::Released { after, reason: Reason::Trap, error: "TypeError".into() }
+}
+
+async fn a_claim_of_first_attempts_passes_any_number_of_due_retries(store: TestStore) {
+    for order in [Order::None, TWO, BLOCK] {
+        store.clear().await;
+        // More than a claim by key looks at.
+        let keys: Vec<String> = (0..220).map(|number| number.to_string()).collect();
+        store.publish_keyed(&Vec::from_iter(keys.iter().map(String::as_str))).await;
+        store.fail_all(keys.len(), order).await;
+        let new = store.publish_keyed(&["new", "newer"]).await;
+
+        let (claims, pasts) = store.claim_picking(Pick::FirstAttempts, 4, order).await;
+        assert_eq!((ids(&claims), pasts), (new.clone(), vec![Past::default(); 2]), "{order:?}");
+
+        store.release_one(&claims[0], Duration::ZERO).await;
+        store.put_to_sleep(&claims[1], released(Duration::ZERO)).await;
+        assert_eq!(ids(&store.claim_picking(Pick::FirstAttempts, 4, order).await.0), new[..1], "{order:?}");
+        assert!(store.claim_picking(Pick::OLDEST, 1, order).await.1[0].is_retry, "{order:?}");
+    }
+}
+
+async fn a_claim_returns_what_the_last_result_noted(store: TestStore) {
+    store.publish_one(draft(TOPIC).expires(60 * MINUTE)).await;
+    for (transition, was_fault) in [(retry(Duration::ZERO), false), (released(Duration::ZERO), true)] {
+        let wait = store.put_to_sleep(&store.claim_one().await, transition).await;
+
+        let (claims, mut pasts) = store.claim_picking(Pick::OLDEST, 1, Order::None).await;
+
+        let Past { is_retry: true, last: Some(last), expires_in: Some(left) } = pasts.remove(0) else { panic!() };
+        assert_eq!((last.wait, last.was_fault), (Some(wait), was_fault));
+        assert!(last.age < 5 * MINUTE && (55 * MINUTE..=60 * MINUTE).contains(&left), "{last:?} {left:?}");
+        store.release_one(&claims[0], Duration::ZERO).await;
+    }
+}
+
+async fn sleepers_are_read_in_pages_and_woken_once(store: TestStore) {
+    let published = store.publish(vec![draft(TOPIC); 5]).await;
+    store.publish_one(draft(TOPIC).delay(MINUTE)).await;
+    let claims = store.claim(5).await;
+    for (claim, minutes) in claims.iter().zip([30, 20, 10, 90]) {
+        store.put_to_sleep(claim, retry(minutes * MINUTE)).await;
+    }
+
+    let first = store.sleepers(None, 2).await;
+    let second = store.sleepers(first.last(), 2).await;
+    assert_eq!((sleeping(&first), sleeping(&second)), (vec![published[2], published[1]], vec![published[0]]));
+    assert_eq!(first[0].last.as_ref().unwrap().wait.unwrap().delay_ms, 600_000);
+
+    let woken = [first[0].position, first[1].position];
+    assert_eq!(store.retries().wake(TOPIC, &woken).await.unwrap(), 2);
+    let claims = store.claim(9).await;
+    assert_eq!(ids(&claims), published[1..3]);
+    store.put_to_sleep(&claims[0], retry(5 * MINUTE)).await;
+    assert_eq!(store.retries().wake(TOPIC, &woken).await.unwrap(), 0, "one has moved, and one is in flight");
+}
+
+async fn a_delay_that_an_operator_set_is_not_a_wait(store: TestStore) {
+    let id = store.publish_one(draft(TOPIC)).await;
+    store.put_to_sleep(&store.claim_one().await, retry(MINUTE)).await;
+
+    let selection = Selection::Ids(vec![id]);
+    store.admin.discard(&selection, 1).await.unwrap();
+    store.admin.redrive(&selection, 1, 30 * MINUTE, Duration::ZERO).await.unwrap();
+
+    let [Sleeper { last: None, .. }] = &store.sleepers(None, 9).await[..] else { panic!("it could be woken") };
+}
+
+async fn a_failed_message_that_is_released_frees_its_limited_key(store: TestStore) {
+    let published = store.publish_keyed(&["a"; 4]).await;
+    for claim in store.claim_by_key(9, TWO).await {
+        store.put_to_sleep(&claim, released(MINUTE)).await;
+    }
+
+    assert_eq!(ids(&store.claim_by_key(9, TWO).await), published[2..]);
+    assert_eq!(store.show(published[0]).await.summary.attempts, 0);
+}
+
+async fn held_retries_leave_half_of_a_keys_slots_to_first_attempts(store: TestStore) {
+    let old = store.publish_keyed(&["a"; 8]).await;
+    store.fail_all(old.len(), TWO).await;
+    let running = store.claim_by_key(9, TWO).await;
+    let new = store.publish_keyed(&["a"; 3]).await;
+    assert_eq!(store.claim_by_key(9, TWO).await, []);
+    assert_eq!(store.state_of(new[0]).await, State::Held);
+
+    store.outbox.settle(&Vec::from_iter(running.iter().map(|claim| settlement(claim, retry(MINUTE))))).await.unwrap();
+
+    assert_eq!(ids(&store.claim_by_key(9, TWO).await), [old[2], new[0]]);
+}
+
+async fn an_unclaimed_retry_leaves_its_keys_slot_to_a_first_attempt(store: TestStore) {
+    const ONE: Order = Order::Limited { per_key: 1 };
+    store.publish_keyed(&["a", "b"]).await;
+    store.fail_all(2, ONE).await;
+    // Both retries get their key's slot, and only one starts.
+    assert_eq!(store.claim_picking(Pick::OLDEST, 1, ONE).await.0.len(), 1);
+    store.publish_keyed(&["a", "b"]).await;
+
+    let (first, pasts) = store.claim_picking(Pick::FirstAttempts, 9, ONE).await;
+
+    assert_eq!((first.len(), pasts[0].is_retry), (1, false));
+    assert_eq!(store.claim_by_key(9, ONE).await, [], "each key has one call");
+    store.settle_one(&first[0], Transition::Delivered).await;
+    assert_eq!(store.claim_by_key(9, ONE).await[0].message.key, first[0].message.key);
+}
+
+async fn a_keys_probe_is_its_newest_first_attempt(store: TestStore) {
+    let published = store.publish_keyed(&["a"; 9]).await;
+    let rest = Rest { failures: Some(KEY_FAILURES_MAX), ..Rest::default() };
+    for claim in store.claim_by_key(9, TWO).await {
+        store.settle_with(&claim, retry(MINUTE), rest.clone()).await;
+    }
+
+    assert_eq!(ids(&store.claim_by_key(9, TWO).await), published[8..]);
+}
+
+async fn a_dead_letter_and_its_event_are_written_together_or_not_at_all(store: TestStore) {
+    let id = store.publish_one(draft(TOPIC)).await;
+    let stale = store.claim_one().await;
+    store.age(2 * LEASE).await;
+    let current = store.claim_one().await;
+    let event = Draft { topic: TOPIC.into(), payload: r#"{"dead":true}"#.into(), ..Draft::default() };
+    let notes = Notes::from([(id, Note::Events(vec![event]))]);
+
+    for (claim, status) in [(&stale, LeaseStatus::Lost), (&current, LeaseStatus::Held), (&current, LeaseStatus::Lost)] {
+        let result: [Settlement; 1] = [settlement(claim, dead())];
+        assert_eq!(store.retries().settle_with(&result, &notes).await.unwrap(), [status]);
+    }
+
+    let [event] = &store.claim(9).await[..] else { panic!("one event was published") };
+    assert_eq!((store.state_of(id).await, event.message.payload.as_bytes()), (State::Dead, &br#"{"dead":true}"#[..]));
+}

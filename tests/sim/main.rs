@@ -11,6 +11,7 @@ mod beside;
 mod effects;
 mod faults;
 mod ledger;
+mod liveness;
 mod outboxes;
 mod plugins;
 mod policy;
@@ -31,23 +32,29 @@ fn run(seed: u64, scenario: world::Scenario) -> Seen {
     outcome.unwrap_or_else(|_| panic!("seed {seed} ({scenario:?}) failed; replay it with OUTBOXD_SIM_SEED={seed}"))
 }
 
-/// Runs the first [`SEEDS_MIN`] seeds; in a search, fresh ones until the time is over. Answers the counts of all together.
-fn run_many(scenario: world::Scenario) -> Seen {
+/// Runs the first `seeds_min` seeds; in a search, fresh ones until the time is over.
+fn for_each_seed(seeds_min: u64, mut run: impl FnMut(u64)) {
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     if let Some(seed) = number("OUTBOXD_SIM_SEED") {
-        return run(seed, scenario);
+        return run(seed);
     }
     let time = Duration::from_secs(number("OUTBOXD_SIM_SECONDS").unwrap_or(0));
     let (started, first) = (Instant::now(), if time.is_zero() { 0 } else { fastrand::u64(..u64::MAX / 2) });
-    let mut seen = Seen::default();
     let mut count = 0;
-    // Each seed of a fleet is several chaos runs.
-    let seeds_min = if scenario == world::Scenario::Fleet { SEEDS_MIN / 20 } else { SEEDS_MIN };
     while count < seeds_min || started.elapsed() < time {
-        seen.add(&run(first + count, scenario));
+        run(first + count);
         count += 1;
     }
-    println!("{scenario:?}: {count} seeds from {first} in {:.0?}\n{seen:#?}", started.elapsed());
+    println!("{count} seeds from {first} in {:.0?}", started.elapsed());
+}
+
+/// Returns the counts of all seeds together.
+fn run_many(scenario: world::Scenario) -> Seen {
+    let mut seen = Seen::default();
+    // Each seed of a fleet is several chaos runs.
+    let seeds_min = if scenario == world::Scenario::Fleet { SEEDS_MIN / 20 } else { SEEDS_MIN };
+    for_each_seed(seeds_min, |seed| seen.add(&run(seed, scenario)));
+    println!("{scenario:?}: {seen:#?}");
     seen
 }
 
@@ -88,6 +95,7 @@ fn under_faults_every_message_ends_and_every_duplicate_is_explained() {
     assert!(seen.late_settles > 0, "no result that landed after its lease");
     assert!(seen.duplicates > 0, "no duplicate");
     assert!(seen.parked > 0 && seen.resumed > 0, "no plugin was parked and resumed");
+    assert!(seen.woken > 0, "no retry was woken");
     assert!(seen.interrupted > 0, "no call was interrupted by a stop");
     assert!(seen.discarded_under_way > 0 && seen.redriven > 0, "nobody discarded or redrove anything");
     assert!(seen.in_order > 0, "no key had a second message");

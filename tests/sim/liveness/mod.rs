@@ -1,0 +1,90 @@
+//! The rules of the failure policy as invariants, with the default settings and hours of virtual time.
+//!
+//! Relays and the database never fail here. Payloads, targets, credentials and deploys do, and healthy messages must
+//! still arrive on time.
+
+mod plan;
+mod plugin;
+mod rules;
+mod world;
+
+use std::time::Duration;
+
+use outboxd_core::Order;
+
+use self::plan::{Kind, Plan, Trouble};
+use self::rules::Outcomes;
+
+const MINUTE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3600);
+const LIMITED: Order = Order::Limited { per_key: 4 };
+
+/// The random plans of an ordinary run.
+const SEEDS_MIN: u64 = 12;
+
+fn run(plan: Plan) -> Outcomes {
+    let outcomes = std::panic::catch_unwind(|| world::run(&plan));
+    outcomes.unwrap_or_else(|_| panic!("{plan:?} failed; replay a random plan with OUTBOXD_SIM_SEED={}", plan.seed))
+}
+
+#[test]
+fn any_mix_of_troubles_keeps_the_rules() {
+    crate::for_each_seed(SEEDS_MIN, |seed| _ = run(Plan::draw(seed)));
+}
+
+#[test]
+fn bad_payloads_delay_no_valid_message_and_die_on_schedule() {
+    for (bad, order) in [(Kind::ThrowsEarly, Order::None), (Kind::ThrowsLate, Order::None), (Kind::Rejected, LIMITED)] {
+        let outcomes = run(Plan { bad: Some(bad), order, traffic: MINUTE, quiet: 14 * HOUR, ..Plan::default() });
+
+        assert!(outcomes.dead > 0 && outcomes.waiting == 0, "{bad:?} is never dead-lettered: {outcomes:?}");
+    }
+}
+
+#[test]
+fn a_burst_of_bad_payloads_delays_no_valid_message() {
+    for bad in [Kind::ThrowsEarly, Kind::ThrowsLate, Kind::Rejected, Kind::RejectedAndThrown] {
+        for order in [Order::None, LIMITED] {
+            run(Plan { trouble: Trouble::Burst(bad), order, traffic: MINUTE, ..Plan::default() });
+        }
+    }
+}
+
+#[test]
+fn retries_that_hang_leave_slots_for_first_attempts() {
+    run(Plan { bad: Some(Kind::Hangs), traffic: 10 * MINUTE, ..Plan::default() });
+    for (topics, order) in [(1, Order::None), (40, Order::None), (1, LIMITED), (40, LIMITED)] {
+        let trouble = Trouble::Burst(Kind::HangsWhenRetried);
+        run(Plan { trouble, topics, order, restarts: true, traffic: MINUTE, quiet: MINUTE, ..Plan::default() });
+    }
+}
+
+#[test]
+fn an_outage_costs_few_requests_and_heals_by_itself() {
+    for (relays, restarts) in [(1, false), (3, false), (1, true)] {
+        let plan =
+            Plan { trouble: Trouble::Outage(4 * MINUTE), relays, restarts, every: MINUTE / 240, ..Plan::default() };
+
+        let outcomes = run(Plan { traffic: 4 * MINUTE, ..plan });
+
+        let most = if relays == 1 && !restarts { 1.5 } else { 2.0 };
+        assert!(outcomes.failed_calls as f64 <= most * outcomes.delayed as f64, "too many requests: {outcomes:?}");
+        assert!(outcomes.longest_recovery <= MINUTE / 2, "a slow recovery: {outcomes:?}");
+    }
+}
+
+#[test]
+fn a_bad_deploy_dead_letters_nothing_even_with_a_single_attempt() {
+    let outcomes = run(Plan { trouble: Trouble::BadDeploy(HOUR), max_attempts: 1, ..Plan::default() });
+
+    assert!(outcomes.delayed > 0 && outcomes.longest_recovery <= MINUTE / 6, "a slow recovery: {outcomes:?}");
+}
+
+#[test]
+fn recoveries_never_bring_a_dead_letter_closer() {
+    let plan = Plan { bad: Some(Kind::Rejected), trouble: Trouble::Flapping, max_attempts: 9, ..Plan::default() };
+
+    let outcomes = run(Plan { jitter: Some(1.0), relays: 2, quiet: HOUR, ..plan });
+
+    assert!(outcomes.dead > 0 && outcomes.early_calls > 0, "{outcomes:?}");
+}

@@ -1,0 +1,152 @@
+//! What happens in one run: its traffic, its troubles, and the few settings that differ from the defaults.
+
+use std::time::Duration;
+
+use outboxd_core::{OnDead, Order, RetryPolicy};
+
+use super::{HOUR, LIMITED, MINUTE};
+
+/// The trouble begins this long after the traffic.
+pub const CALM: Duration = Duration::from_secs(10);
+
+/// What a message makes its handler do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Valid,
+    /// It throws before any request.
+    ThrowsEarly,
+    /// It throws after the target has accepted its request.
+    ThrowsLate,
+    /// The target responds 500, and the handler asks for a retry.
+    Rejected,
+    /// The target responds 500, and the handler throws.
+    RejectedAndThrown,
+    /// The target never responds.
+    Hangs,
+    /// The target responds 500 at first, and never to a retry.
+    HangsWhenRetried,
+}
+
+/// Except for bursts and deploys, a trouble concerns only the first of two partners.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trouble {
+    None,
+    /// Two hundred bad messages at once.
+    Burst(Kind),
+    /// The target responds 503.
+    Outage(Duration),
+    /// The target responds 503 with `Retry-After`.
+    Maintenance(Duration),
+    /// The target refuses connections.
+    Unreachable(Duration),
+    /// The target is down for 60 s and up for 5 s, five times.
+    Flapping,
+    /// The token server fails.
+    NoToken(Duration),
+    /// A version throws before any request, until the next one replaces it.
+    BadDeploy(Duration),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Plan {
+    pub seed: u64,
+    pub relays: usize,
+    /// Whether the relays are replaced, one after the other, shortly before the trouble ends.
+    pub restarts: bool,
+    /// How many topics the plugin serves.
+    pub topics: u8,
+    pub order: Order,
+    pub has_batches: bool,
+    pub max_attempts: u32,
+    /// The random number of every delay, so that the plain schedule is known. `None` draws them.
+    pub jitter: Option<f64>,
+    /// The interval between messages, and how long they are published after [`CALM`].
+    pub every: Duration,
+    pub traffic: Duration,
+    /// The kind of every tenth message.
+    pub bad: Option<Kind>,
+    pub trouble: Trouble,
+    /// How long the run continues after the traffic and the trouble.
+    pub quiet: Duration,
+}
+
+impl Default for Plan {
+    fn default() -> Plan {
+        Plan {
+            seed: 0,
+            relays: 1,
+            restarts: false,
+            topics: 1,
+            order: Order::None,
+            has_batches: false,
+            max_attempts: RetryPolicy::default().max_attempts,
+            jitter: None,
+            every: Duration::from_secs(1),
+            traffic: 2 * MINUTE,
+            bad: None,
+            trouble: Trouble::None,
+            quiet: 5 * MINUTE,
+        }
+    }
+}
+
+impl Plan {
+    pub fn draw(seed: u64) -> Plan {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let bad = [Kind::ThrowsEarly, Kind::ThrowsLate, Kind::Rejected, Kind::RejectedAndThrown][rng.usize(..4)];
+        let lasts = [MINUTE / 2, 4 * MINUTE, HOUR][rng.usize(..3)];
+        let troubles = [
+            Trouble::Burst(bad),
+            Trouble::Outage(lasts),
+            Trouble::Maintenance(lasts),
+            Trouble::Unreachable(lasts),
+            Trouble::Flapping,
+            Trouble::NoToken(lasts),
+            Trouble::BadDeploy(lasts),
+        ];
+        let trouble = troubles[rng.usize(..troubles.len())];
+        // New messages may stop before the trouble does. Only probes can then notice its end.
+        let traffic = (trouble.lasts() + MINUTE).mul_f64(if rng.bool() { 1.0 } else { 0.4 });
+        let order = [Order::None, Order::None, LIMITED, Order::ByKey { on_dead: OnDead::Skip }][rng.usize(..4)];
+        Plan {
+            seed,
+            relays: rng.usize(1..=3),
+            restarts: rng.u8(..3) == 0,
+            order,
+            has_batches: order == Order::None && rng.bool(),
+            jitter: rng.bool().then(|| 0.3 + 0.7 * rng.f64()),
+            every: traffic / rng.u32(150..300),
+            traffic,
+            bad: rng.bool().then_some(bad),
+            trouble,
+            quiet: 20 * MINUTE,
+            ..Plan::default()
+        }
+    }
+
+    pub fn policy(&self) -> RetryPolicy {
+        RetryPolicy { max_attempts: self.max_attempts, ..RetryPolicy::default() }
+    }
+}
+
+impl Trouble {
+    pub fn lasts(self) -> Duration {
+        match self {
+            Trouble::None | Trouble::Burst(_) => Duration::ZERO,
+            Trouble::Flapping => Duration::from_secs(5 * 65),
+            Trouble::Outage(time)
+            | Trouble::Maintenance(time)
+            | Trouble::Unreachable(time)
+            | Trouble::NoToken(time)
+            | Trouble::BadDeploy(time) => time,
+        }
+    }
+
+    /// Returns the trouble at a time since the start.
+    pub fn at(self, time: Duration) -> Trouble {
+        match time.checked_sub(CALM).filter(|since| *since < self.lasts()) {
+            Some(since) if self != Trouble::Flapping || since.as_secs() % 65 < 60 => self,
+            _ => Trouble::None,
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! A plugin that serves two partners, with the real health rules around it.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route};
+use outboxd_core::failure::{Contacts, Dependency, Fault, Past};
+use outboxd_core::{BatchLimits, Blame, Claim, Health, Outcome, Reason, Target};
+use tokio::time::{Instant, sleep};
+
+use super::plan::{CALM, Kind, Trouble};
+use super::rules::{Call, Journal};
+
+pub const RETRY_AFTER: Duration = Duration::from_secs(20);
+const CALL: Duration = Duration::from_millis(20);
+/// The defaults of a plugin.
+const DEADLINE: Duration = Duration::from_secs(15);
+const CONCURRENCY: usize = 16;
+
+/// The plugin of one relay.
+pub struct Folder {
+    journal: Arc<Journal>,
+    /// Before, during and after a bad deploy.
+    versions: [Arc<Version>; 3],
+}
+
+struct Version {
+    digest: Arc<str>,
+    journal: Arc<Journal>,
+    health: Mutex<Health>,
+}
+
+impl Folder {
+    pub fn new(journal: Arc<Journal>) -> Folder {
+        let version =
+            |digest: &str| Version { digest: digest.into(), journal: journal.clone(), health: Mutex::default() };
+        Folder { versions: ["old", "broken", "fixed"].map(|digest| Arc::new(version(digest))), journal }
+    }
+
+    fn current(&self) -> &Arc<Version> {
+        let now = self.journal.now();
+        match self.journal.plan.trouble {
+            Trouble::BadDeploy(lasts) if now >= CALM => &self.versions[if now < CALM + lasts { 1 } else { 2 }],
+            _ => &self.versions[0],
+        }
+    }
+}
+
+impl Handlers for Folder {
+    fn route(&self, _: &str) -> Option<Route> {
+        let (plan, version) = (&self.journal.plan, self.current());
+        Some(Route {
+            plugin: "shop".into(),
+            handler: version.clone(),
+            policy: Arc::new(plan.policy()),
+            concurrency: CONCURRENCY,
+            batch: plan.has_batches.then_some(BatchLimits { count: 10, bytes: 1 << 20, wait: Duration::ZERO }),
+            order: plan.order,
+            spacing: Duration::ZERO,
+            rate: None,
+            admission: version.health.lock().expect("not poisoned").admission(Instant::now().into_std()),
+        })
+    }
+
+    fn plugins(&self) -> usize {
+        1
+    }
+
+    fn digest(&self, _: &str) -> Option<Arc<str>> {
+        Some(self.current().digest.clone())
+    }
+}
+
+#[async_trait]
+impl Handler for Version {
+    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
+        self.attempt(claim, &Past::default(), call).await.0
+    }
+
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, _: CallControl) -> (Handled, Contacts) {
+        let (at, (kind, partner)) = (self.journal.now(), self.journal.message(claim.message.id));
+        let kind = if kind == Kind::HangsWhenRetried && past.is_retry { Kind::Hangs } else { kind };
+        let trouble = if partner == 0 { self.journal.plan.trouble.at(at) } else { Trouble::None };
+        let thrown = Fault { is_new_message: past.is_new_to(&self.digest), ..Fault::on(claim.message.id) };
+        let mut contacts = Contacts::default();
+        let (handled, had_effects) = self.call(kind, partner, trouble, thrown, &mut contacts).await;
+        if handled.outcome == Outcome::Success {
+            self.health.lock().expect("not poisoned").succeeded();
+        }
+        let (succeeded, retry_after) = (handled.outcome == Outcome::Success, handled.retry_after);
+        let call = Call { at, attempt: claim.attempt.0, had_effects, succeeded, retry_after };
+        self.journal.called(claim.message.id, call);
+        (Handled { digest: Some(self.digest.clone()), ..handled }, contacts)
+    }
+}
+
+impl Version {
+    /// Returns the result of a call, and whether it sent a request.
+    async fn call(
+        &self,
+        kind: Kind,
+        partner: u8,
+        trouble: Trouble,
+        thrown: Fault,
+        contacts: &mut Contacts,
+    ) -> (Handled, bool) {
+        let fault = |reason, blame| Outcome::Fault { reason, error: "failed".into(), blame };
+        let throw = |had_effects, target_failed| {
+            let thrown = Fault { had_effects, target_failed, ..thrown };
+            fault(Reason::Trap, self.health.lock().expect("not poisoned").record(thrown, Instant::now().into_std()))
+        };
+        if kind == Kind::ThrowsEarly || &*self.digest == "broken" {
+            sleep(CALL / 20).await;
+            return (Handled::new(throw(false, false)), false);
+        }
+        contacts.add(Dependency::credential(&partner.to_string()));
+        if let Trouble::NoToken(_) = trouble {
+            return (Handled::new(fault(Reason::Denied, Blame::Host)), false);
+        }
+        contacts.add(Dependency::origin(&partner));
+        sleep(if kind == Kind::Hangs { DEADLINE } else { CALL }).await;
+        let retry = || Outcome::Retry { error: "failed".into(), after: None };
+        let (outcome, http_status, target) = match (trouble, kind) {
+            (Trouble::Unreachable(_), _) => (retry(), None, Target::Failed),
+            (Trouble::Maintenance(_), _) => (retry(), Some(503), Target::AsksForRest(RETRY_AFTER)),
+            (Trouble::Outage(_) | Trouble::Flapping, _) => (retry(), Some(503), Target::Failed),
+            (_, Kind::Valid | Kind::ThrowsEarly) => (Outcome::Success, Some(204), Target::Answered),
+            (_, Kind::ThrowsLate) => (throw(true, false), Some(202), Target::Answered),
+            (_, Kind::Rejected | Kind::HangsWhenRetried) => (retry(), Some(500), Target::Failed),
+            (_, Kind::RejectedAndThrown) => (throw(true, true), Some(500), Target::Failed),
+            (_, Kind::Hangs) => (fault(Reason::Deadline, Blame::Message), None, Target::Failed),
+        };
+        let retry_after = matches!(target, Target::AsksForRest(_)).then_some(RETRY_AFTER);
+        (
+            Handled { http_status, target, retry_after, ..Handled::new(outcome) },
+            !matches!(trouble, Trouble::Unreachable(_)),
+        )
+    }
+}

@@ -1,0 +1,161 @@
+//! Records every message and call of a run, and checks the rules on them.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use outboxd_core::{Attempt, Jitter, MessageId, Order};
+use tokio::time::Instant;
+
+use super::MINUTE;
+use super::plan::{CALM, Kind, Plan, Trouble};
+
+const FIRST_ATTEMPT_WITHIN: Duration = Duration::from_secs(5);
+/// The table stores whole milliseconds.
+const ROUNDING: Duration = Duration::from_millis(50);
+
+pub struct Journal {
+    pub plan: Plan,
+    started: Instant,
+    messages: Mutex<BTreeMap<MessageId, Published>>,
+}
+
+#[derive(Debug)]
+struct Published {
+    at: Duration,
+    kind: Kind,
+    partner: u8,
+    key: String,
+    calls: Vec<Call>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Call {
+    pub at: Duration,
+    pub attempt: u32,
+    pub had_effects: bool,
+    pub succeeded: bool,
+    pub retry_after: Option<Duration>,
+}
+
+/// The totals of a run that kept the rules.
+#[derive(Debug, Default)]
+pub struct Outcomes {
+    /// The valid messages that failed at least once, and their failed calls.
+    pub delayed: usize,
+    pub failed_calls: usize,
+    /// The longest that a valid message waited after the trouble had ended.
+    pub longest_recovery: Duration,
+    /// The calls that came before their plain schedule.
+    pub early_calls: usize,
+    pub dead: usize,
+    pub waiting: usize,
+}
+
+impl Journal {
+    pub fn new(plan: Plan) -> Journal {
+        Journal { plan, started: Instant::now(), messages: Mutex::default() }
+    }
+
+    pub fn now(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    pub fn published(&self, id: MessageId, kind: Kind, partner: u8, key: String) {
+        let published = Published { at: self.now(), kind, partner, key, calls: Vec::new() };
+        self.messages.lock().expect("not poisoned").insert(id, published);
+    }
+
+    pub fn message(&self, id: MessageId) -> (Kind, u8) {
+        let message = &self.messages.lock().expect("not poisoned")[&id];
+        (message.kind, message.partner)
+    }
+
+    pub fn called(&self, id: MessageId, call: Call) {
+        self.messages.lock().expect("not poisoned").get_mut(&id).expect("it was published").calls.push(call);
+    }
+
+    /// `dead` are the dead letters at the end.
+    pub fn check(&self, dead: &[MessageId]) -> Outcomes {
+        let (plan, messages) = (&self.plan, self.messages.lock().expect("not poisoned"));
+        let mut outcomes = Outcomes { dead: dead.len(), ..Outcomes::default() };
+        // In an ordered topic, a message may start once the one before it was delivered.
+        let mut key_free_at: BTreeMap<&str, Option<Duration>> = BTreeMap::new();
+        for (id, message) in messages.iter() {
+            let delivered_at = message.calls.iter().find(|call| call.succeeded).map(|call| call.at);
+            let free_at = key_free_at.insert(&message.key, delivered_at).unwrap_or(Some(Duration::ZERO));
+            let ready_at = if let Order::ByKey { .. } = plan.order {
+                free_at.map(|at| at.max(message.at))
+            } else {
+                Some(message.at)
+            };
+            outcomes.waiting += usize::from(delivered_at.is_none() && !dead.contains(id));
+            outcomes.early_calls += self.check_schedule(message);
+            let sent = message.calls.iter().filter(|call| call.had_effects).count();
+            assert!(sent <= plan.max_attempts as usize, "a message was sent {sent} times: {message:?}");
+            let Some(ready_at) = ready_at.filter(|_| message.kind == Kind::Valid) else { continue };
+            self.check_first_attempt(message, ready_at);
+            if dead.contains(id) {
+                assert!(sent == plan.max_attempts as usize, "a valid message was dead-lettered: {message:?}");
+                continue;
+            }
+            let delivered_at = delivered_at.unwrap_or_else(|| panic!("a valid message never arrived: {message:?}"));
+            let waited = delivered_at.saturating_sub(ready_at.max(CALM + plan.trouble.lasts()));
+            assert!(
+                waited <= self.recovery_max(message),
+                "a valid message waited {waited:?} after the recovery: {message:?}"
+            );
+            outcomes.longest_recovery = outcomes.longest_recovery.max(waited);
+            outcomes.delayed += usize::from(message.calls.len() > 1);
+            outcomes.failed_calls += message.calls.len() - 1;
+        }
+        outcomes
+    }
+
+    /// Rules 1 and 3.
+    fn check_first_attempt(&self, message: &Published, ready_at: Duration) {
+        let plan = &self.plan;
+        let pauses_keys =
+            matches!(plan.trouble, Trouble::Unreachable(_) | Trouble::Maintenance(_)) && plan.order != Order::None;
+        if pauses_keys && message.partner == 0 && ready_at < CALM + plan.trouble.lasts() + MINUTE {
+            return;
+        }
+        let first = message.calls.first().filter(|first| first.at <= ready_at + FIRST_ATTEMPT_WITHIN);
+        assert!(first.is_some(), "the first attempt of a valid message was held back: {message:?}");
+    }
+
+    /// Rule 5. A message that has failed often by itself may be ahead of its schedule, or too few to show an outage, and
+    /// then waits for one backoff delay at most.
+    fn recovery_max(&self, message: &Published) -> Duration {
+        let failed = message.calls.iter().rev().nth(1).filter(|call| call.attempt > 5);
+        MINUTE
+            + failed.map_or(Duration::ZERO, |call| {
+                self.plan.policy().backoff.delay(Attempt(call.attempt), Jitter::new(1.0))
+            })
+    }
+
+    /// Rule 6. Returns how many calls were early.
+    fn check_schedule(&self, message: &Published) -> usize {
+        for pair in message.calls.windows(2) {
+            let requested = pair[0].retry_after.unwrap_or_default();
+            assert!(pair[1].at + ROUNDING >= pair[0].at + requested, "a requested delay was shortened: {message:?}");
+        }
+        let (Some(jitter), Some(first)) = (self.plan.jitter, message.calls.first()) else { return 0 };
+        let policy = self.plan.policy();
+        let plain = |attempt: u32| -> Duration {
+            first.at
+                + (1..attempt)
+                    .map(|before| policy.backoff.delay(Attempt(before), Jitter::new(jitter)))
+                    .sum::<Duration>()
+        };
+        for call in &message.calls {
+            let earliest = plain(if call.attempt == policy.max_attempts { call.attempt } else { call.attempt - 1 });
+            assert!(
+                call.at + ROUNDING >= earliest,
+                "attempt {} came sooner than its policy implies: {message:?}",
+                call.attempt
+            );
+        }
+        message.calls.iter().filter(|call| call.at + ROUNDING < plain(call.attempt)).count()
+    }
+}

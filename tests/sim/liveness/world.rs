@@ -1,0 +1,95 @@
+//! Runs a plan: real relays with their default options, on the memory store.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use outboxd_core::{Jitter, Order, PAYLOAD_BYTES_MAX_DEFAULT};
+use outboxd_relay::delivery::{Relay, RelayOptions};
+use outboxd_store::{MemoryMessage, MemoryStore, OnDelivered, OutboxAdmin};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::HOUR;
+use super::plan::{CALM, Kind, Plan, Trouble};
+use super::plugin::Folder;
+use super::rules::{Journal, Outcomes};
+use crate::faults::Dice;
+
+const BURST: usize = 200;
+
+pub fn run(plan: &Plan) -> Outcomes {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
+    runtime.block_on(async {
+        let store = Arc::new(MemoryStore::new(PAYLOAD_BYTES_MAX_DEFAULT, OnDelivered::Delete));
+        let world = World { store, journal: Arc::new(Journal::new(*plan)), dice: Dice::new(plan.seed) };
+        let (ids, ()) = tokio::join!(world.publish(), world.serve());
+        let mut dead = Vec::new();
+        for id in ids {
+            let shown = world.store.show(id).await.expect("memory never fails");
+            dead.extend(shown.filter(|shown| shown.summary.state == "dead").map(|_| id));
+        }
+        world.journal.check(&dead)
+    })
+}
+
+struct World {
+    store: Arc<MemoryStore>,
+    journal: Arc<Journal>,
+    dice: Dice,
+}
+
+impl World {
+    async fn serve(&self) {
+        let plan = &self.journal.plan;
+        let mut relays: Vec<CancellationToken> = (0..plan.relays).map(|_| self.start()).collect();
+        sleep((CALM + plan.trouble.lasts().max(CALM)).mul_f64(0.9)).await;
+        for relay in relays.iter_mut().filter(|_| plan.restarts) {
+            std::mem::replace(relay, self.start()).cancel();
+            sleep(Duration::from_secs(1)).await;
+        }
+        sleep(CALM + plan.traffic.max(plan.trouble.lasts()) + plan.quiet - self.journal.now()).await;
+    }
+
+    fn start(&self) -> CancellationToken {
+        let (dice, jitter) = (self.dice.clone(), self.journal.plan.jitter);
+        let jitter = Arc::new(move || Jitter::new(jitter.unwrap_or_else(|| dice.draw(|rng| rng.f64()))));
+        let relay = Relay::new(
+            self.store.clone(),
+            Arc::new(Folder::new(self.journal.clone())),
+            jitter,
+            RelayOptions::default(),
+        );
+        let shutdown = CancellationToken::new();
+        let token = shutdown.clone();
+        tokio::spawn(async move { relay.run(token).await });
+        shutdown
+    }
+
+    async fn publish(&self) -> Vec<outboxd_core::MessageId> {
+        let plan = &self.journal.plan;
+        let (mut ids, mut burst) =
+            (Vec::new(), if let Trouble::Burst(kind) = plan.trouble { Some(kind) } else { None });
+        while self.journal.now() < CALM + plan.traffic {
+            if let Some(kind) = burst.take_if(|_| self.journal.now() >= CALM) {
+                ids.extend((0..BURST).map(|_| self.put(kind, 0)));
+            }
+            let kind = plan.bad.filter(|_| ids.len() % 10 == 5).unwrap_or(Kind::Valid);
+            ids.push(self.put(kind, u8::from(self.dice.chance(0.2))));
+            sleep(plan.every).await;
+        }
+        ids
+    }
+
+    /// Every message expires, though long after the run.
+    fn put(&self, kind: Kind, partner: u8) -> outboxd_core::MessageId {
+        let keys = if let Order::ByKey { .. } = self.journal.plan.order { 100 } else { 2 };
+        let key = format!("{partner}/{}", self.dice.draw(|rng| rng.u8(..keys)));
+        let topic = format!("orders.{}", self.dice.draw(|rng| rng.u8(..self.journal.plan.topics)));
+        let (payload, expires) = (b"{}".to_vec(), Some(100 * HOUR));
+        let id =
+            self.store.put(MemoryMessage { topic, key: Some(key.clone()), payload, expires, ..Default::default() });
+        self.journal.published(id, kind, partner, key);
+        id
+    }
+}

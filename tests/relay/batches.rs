@@ -165,9 +165,8 @@ fn no_message_of_a_batch_can_put_a_secret_into_a_url() {
 #[test]
 fn a_new_message_shares_no_batch_with_a_retry() {
     let (stage, receiver) = (Stage::sqlite(), Receiver::start());
-    receiver.script([Answer::status(500)]);
     install(&stage, &receiver, "batch = { count = 10, wait = \"2s\" }\nretry.base = \"1ms\"");
-    let first = publish(&stage, 1, &[]);
+    let first = publish(&stage, 1, &[(0, "retry")]);
     let _relay = stage.relay();
     assert!(wait_for(PATIENCE, || stage.show(&first[0])["attempts"] == 2));
 

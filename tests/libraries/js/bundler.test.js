@@ -151,7 +151,7 @@ test('a stack trace names the line in the project', async () => {
   const { outcome, error } = await invoke({ 'plugin.js': handler, ...library('module.exports = () => Buffer.from(7);') });
 
   assert.equal(outcome, 'fault');
-  assert.match(error, /^TypeError: .*\n +at handle \(plugin\.js:4\)\n(?! +at )/);
+  assert.match(error, /^TypeError: .*\n +at handle \(plugin\.js:4\)$/);
 });
 
 test('Intl formats for the named locales in every time zone, and throws for others', async () => {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use outboxd_test_support::receiver::{Answer, Received, Receiver};
 use outboxd_test_support::{guests, wait_for};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::stage::{PATIENCE, Stage, on_every_database};
@@ -174,6 +175,28 @@ fn a_new_message_shares_no_batch_with_a_retry() {
 
     stage.wait_until_delivered(2);
     assert_eq!(sizes(&receiver), [1, 1, 1]);
+}
+
+#[test]
+fn batches_of_retries_that_hang_leave_a_call_for_a_new_message() {
+    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    let seen = Mutex::new(BTreeSet::new());
+    receiver.answer(move |request| match seen.lock().insert(rows(request)[0]["id"].to_string()) {
+        true => Answer::status(200),
+        false => Answer::status(200).after(FOREVER),
+    });
+    // The deadline is long, so that no hanging call ends during the test.
+    install(&stage, &receiver, "batch.count = 100\nlimits.deadline = \"5m\"");
+    let _relay = stage.relay();
+    // The plugin has four calls, and the fourth retry gets none.
+    for requests in [2, 4, 6, 7] {
+        let failing = publish(&stage, 1, &[(0, "retry")]);
+        assert!(wait_for(PATIENCE, || stage.show(&failing[0])["attempts"] == 2 && receiver.count() == requests));
+    }
+
+    stage.wait_until(&publish(&stage, 1, &[])[0], "delivered");
+
+    assert_eq!(receiver.count(), 8);
 }
 
 #[test]

@@ -157,9 +157,9 @@ pub enum EndpointStanding {
 }
 
 impl EndpointStanding {
-    #[deprecated(note = "use `EndpointStanding::after`")]
-    pub fn of(key_failures: u32, _: Option<Duration>) -> EndpointStanding {
-        EndpointStanding::after(key_failures)
+    /// Like [`EndpointStanding::after`], but an endpoint that is failing in any way is not healthy.
+    pub fn of(key_failures: u32, failing_for: Option<Duration>) -> EndpointStanding {
+        EndpointStanding::after(key_failures.max(u32::from(failing_for.is_some())))
     }
 
     /// A prompt error wastes no slot, and is not among a key's failures.
@@ -296,5 +296,12 @@ mod tests {
         assert!(busy.start(EndpointStanding::Probing, 64, now + BUSY_FOR));
         assert_eq!(started(&mut EndpointCalls::default(), EndpointStanding::Probing), 32);
         assert!(EndpointCalls::default().start(EndpointStanding::Probing, 1, now));
+    }
+
+    #[test]
+    fn a_standing_can_count_failures_that_the_key_does_not() {
+        let standings = [None, Some(Duration::ZERO)].map(|failing_for| EndpointStanding::of(0, failing_for));
+
+        assert_eq!(standings, [EndpointStanding::Healthy, EndpointStanding::Failing]);
     }
 }

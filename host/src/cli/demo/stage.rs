@@ -44,7 +44,8 @@ impl Stage {
             tempfile::Builder::new().prefix("outboxd-demo-").tempdir().context("cannot create a temporary folder")?;
         let database = Database::choose(database, folder.path()).await?;
         let key = [Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat();
-        let stage = Stage { key, receiver_port: free_port()?, admin_port: free_port()?, folder, database };
+        let (receiver_port, admin_port) = free_ports().context("no free port on 127.0.0.1")?;
+        let stage = Stage { key, receiver_port, admin_port, folder, database };
         stage.write_files(component.as_deref()).context("cannot write the demo's files")?;
         Ok(stage)
     }
@@ -188,10 +189,14 @@ impl Stage {
     }
 }
 
-/// Finds a free port. Another process could take it before it is used, which the user sees as an error at the start.
-fn free_port() -> anyhow::Result<u16> {
-    let listener = TcpListener::bind("127.0.0.1:0").context("no free port on 127.0.0.1")?;
-    Ok(listener.local_addr()?.port())
+/// Finds two free ports. They are below the range that the kernel assigns, so they stay free while the relay restarts.
+fn free_ports() -> Option<(u16, u16)> {
+    const FIRST: u32 = 10_000;
+    const COUNT: u32 = 2_000;
+    // Demos that run at the same time start their search at different ports.
+    let ports = (0..COUNT).map(|step| (FIRST + (2 * std::process::id() + step) % COUNT) as u16);
+    let mut free = ports.filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
+    free.next().zip(free.next())
 }
 
 /// Quotes a text for TOML.

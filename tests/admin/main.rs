@@ -1,4 +1,4 @@
-//! The admin page and its API, tested on the router. `tests/relay/admin_page.rs` tests the page in a real browser.
+//! The admin page and its API, tested on the router. `tests/browser` tests the page in a real browser.
 
 mod access;
 mod actions;

@@ -98,8 +98,9 @@ async fn exchange(admin: &Admin, path: &str, body: Option<Value>, header: Option
 }
 
 #[tokio::test]
+#[ignore = "needs another language; tests/all clients runs it"]
 async fn real_responses_of_every_route_validate() {
-    let Some(tools) = tool("openapi") else { return };
+    let tools = tool("openapi");
     let (admin, id) = populated().await;
     let (message, missing) = (format!("messages/{id}"), format!("messages/{}", uuid::Uuid::nil()));
     let posts = [

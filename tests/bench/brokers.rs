@@ -2,7 +2,7 @@
 
 #[path = "../brokers/servers/mod.rs"]
 #[allow(dead_code, reason = "the tests of brokers use more of it")]
-mod servers;
+pub mod servers;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -34,7 +34,7 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: 
         let (mut bare, mut fresh, mut reused) = (vec![], vec![], vec![]);
         let (mut batched, mut ceiling) = (vec![], vec![]);
         for _ in 0..rounds {
-            let Some(peer) = Peer::start(protocol) else { return };
+            let peer = Peer::start(protocol);
             let route =
                 Route { options: BrokerOptions::from_url(&peer.url()).expect("a URL"), guard: Arc::new(|_| Ok(())) };
             let client_alone = bare_loop(&route, &peer.destination(), messages).await;

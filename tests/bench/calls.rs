@@ -128,24 +128,20 @@ impl Handler for Native {
 /// The languages whose tools are available here.
 fn languages(folder: &Path) -> Vec<Language> {
     let mut languages = vec![Language { name: "Rust", component: guests::guest("parse") }];
-    if let Some(clang) = tools::tool("clang") {
-        languages.push(Language { name: "C", component: project(folder, "c", "parse.c", "handler.c", &clang) });
-    }
-    if let Some(go) = tools::tool("go") {
-        languages
-            .push(Language { name: "Go", component: project(folder, "go", "parse.go", "plugin.go", &go.join("bin")) });
-    }
+    let clang = tools::tool("clang");
+    languages.push(Language { name: "C", component: project(folder, "c", "parse.c", "handler.c", &clang) });
+    let go = tools::tool("go");
+    languages.push(Language { name: "Go", component: project(folder, "go", "parse.go", "plugin.go", &go.join("bin")) });
     let wit = outboxd_test_support::repository().join("wit/v1");
     let component = folder.join("js.wasm");
     run(cli(folder).args(["plugin", "build"]).arg(handlers().join("parse.js")).arg("-o").arg(&component));
     languages.push(Language { name: "JavaScript", component });
-    if let Some(tool) = tools::tool("componentize-py") {
-        let component = folder.join("py.wasm");
-        let mut build = Command::new(tool.join("bin/componentize-py"));
-        build.arg("-d").arg(wit).args(["-w", "plugin", "componentize", "parse", "-p"]).arg(handlers());
-        run(build.arg("-o").arg(&component));
-        languages.push(Language { name: "Python", component });
-    }
+    let tool = tools::tool("componentize-py");
+    let component = folder.join("py.wasm");
+    let mut build = Command::new(tool.join("bin/componentize-py"));
+    build.arg("-d").arg(wit).args(["-w", "plugin", "componentize", "parse", "-p"]).arg(handlers());
+    run(build.arg("-o").arg(&component));
+    languages.push(Language { name: "Python", component });
     languages
 }
 

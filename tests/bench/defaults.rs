@@ -38,11 +38,10 @@ fn senders(folder: &Path) -> Vec<Sender> {
         sender("JavaScript project", Some(built), 2, Some("at least 1.5")),
         sender("JavaScript source file", Some(source), 2, Some("at least 1.5")),
     ];
-    if let Some(tool) = tools::tool("componentize-py") {
-        let file = Some(project(folder, "python", "webhook.py", "app.py", &tool.join("bin")));
-        senders.push(sender("Python", file.clone(), 20, None));
-        senders.push(Sender { manifest: "instances.reuse = 1000", ..sender("Python with reuse", file, 2, None) });
-    }
+    let tool = tools::tool("componentize-py");
+    let file = Some(project(folder, "python", "webhook.py", "app.py", &tool.join("bin")));
+    senders.push(sender("Python", file.clone(), 20, None));
+    senders.push(Sender { manifest: "instances.reuse = 1000", ..sender("Python with reuse", file, 2, None) });
     senders
 }
 

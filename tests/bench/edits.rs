@@ -23,10 +23,9 @@ pub fn measure(report: &mut Report, rounds: usize) {
         "s",
         "at most 1",
     );
-    if let Some(tool) = tools::tool("componentize-py") {
-        let times = python(folder.path(), &tool.join("bin"), rounds);
-        report.add_with_target("Python: edit until the result of plugin invoke", times, "s", "at most 3");
-    }
+    let tool = tools::tool("componentize-py");
+    let times = python(folder.path(), &tool.join("bin"), rounds);
+    report.add_with_target("Python: edit until the result of plugin invoke", times, "s", "at most 3");
 }
 
 /// Saves a new handler for a waiting message, while a relay runs with the settings of `outboxd init`.

@@ -78,7 +78,7 @@ async fn load(folder: &Path, file: &Path, target: &Target) -> OnePlugin {
 
 /// Builds the handler with the released project template, which is taken from the repository's history.
 fn built_by_release(folder: &Path, handler: &Path) -> Option<PathBuf> {
-    let programs = tools::tool("componentize-qjs")?.join("node_modules/.bin");
+    let programs = tools::tool("componentize-qjs").join("node_modules/.bin");
     let archive = folder.join("released.tar");
     let mut git = Command::new("git");
     git.current_dir(repository()).args(["archive", "-o"]).arg(&archive).args([

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::shop::MANIFEST;
-use crate::stage::Stage;
+use crate::shop::{MANIFEST, Shop as _};
+use outboxd_test_support::stage::Stage;
 
 /// Plays one golden message; the error is all that the command printed.
 fn play(manifest: &str, mut golden: Value) -> Result<(), String> {
@@ -60,4 +60,23 @@ fn a_send_needs_its_grant_and_spends_the_calls_budget() {
 
         assert_eq!(play(&MANIFEST.replace(line, instead), golden), Ok(()));
     }
+}
+
+#[test]
+fn a_dry_run_does_not_connect_to_a_broker() {
+    let (stage, broker) = (Stage::sqlite(), std::net::TcpListener::bind("127.0.0.1:0").expect("a port"));
+    stage.configure(&format!(
+        "[brokers]\nevents = {{ url = \"nats://{}\" }}",
+        broker.local_addr().expect("its address")
+    ));
+    let manifest =
+        "component = \"builtin:broker\"\n[grants.brokers]\nevents = [\"orders\"]\n[settings]\nbroker = \"events\"";
+    std::fs::write(stage.plugins().join("orders.toml"), manifest).expect("written");
+
+    let tried = stage.outboxd(&["plugin", "try", "plugins/orders.toml", &stage.publish("orders", "{}"), "--json"]).ok();
+
+    let tried: Value = serde_json::from_str(&tried).expect("JSON");
+    assert_eq!(tried[0]["sends"], json!(["events orders -> confirmed (assumed)"]), "{tried}");
+    broker.set_nonblocking(true).expect("a socket");
+    assert!(broker.accept().is_err());
 }

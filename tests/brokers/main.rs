@@ -6,6 +6,3 @@ mod real;
 mod servers;
 mod settings;
 mod shop;
-#[path = "../relay/stage.rs"]
-#[allow(unused, reason = "the tests of the relay use more of it")]
-mod stage;

@@ -3,7 +3,8 @@
 use outboxd::brokers::BrokerOptions;
 use secrecy::ExposeSecret as _;
 
-use crate::stage::Stage;
+use crate::shop::Shop as _;
+use outboxd_test_support::stage::Stage;
 
 #[test]
 fn urls_get_their_usual_ports_and_are_shown_without_logins() {

@@ -1,44 +1,50 @@
 //! A stage whose relay sends each message to the broker `events`, with its topic as the destination.
 
-use std::io::{Read as _, Write as _};
-
 use outboxd_test_support::wait_for;
 use serde_json::Value;
 
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 pub const MANIFEST: &str = "component = \"builtin:broker\"\ntopics = [\"*\"]\n[grants.brokers]\nevents = [\"*\"]\n\
     [limits]\nconcurrency = 16\n[retry]\nmax_attempts = 10000\n[settings]\nbroker = \"events\"\n";
 
-impl Stage {
+impl Shop for Stage {
+    fn stage(&self) -> &Stage {
+        self
+    }
+}
+
+pub trait Shop {
+    fn stage(&self) -> &Stage;
+
     /// `keys` stand beside the broker's URL.
-    pub fn sending_to(url: &str, keys: &str) -> Stage {
+    fn sending_to(url: &str, keys: &str) -> Stage {
         let stage = Stage::sqlite();
         stage.broker(url, keys);
         stage.manifest(MANIFEST);
         stage
     }
 
-    pub fn broker(&self, url: &str, keys: &str) {
-        self.configure(&format!("[brokers.events]\nurl = {url:?}\n{keys}"));
+    fn broker(&self, url: &str, keys: &str) {
+        self.stage().configure(&format!("[brokers.events]\nurl = {url:?}\n{keys}"));
     }
 
-    pub fn manifest(&self, text: &str) {
-        std::fs::write(self.plugins().join("events.toml"), text).expect("the manifest is written");
+    fn manifest(&self, text: &str) {
+        std::fs::write(self.stage().plugins().join("events.toml"), text).expect("the manifest is written");
     }
 
     /// Publishes a message and waits until it is delivered. Answers its id.
-    pub fn deliver(&self, topic: &str) -> String {
-        let id = self.publish(topic, "{}");
-        self.wait_until(&id, "delivered");
+    fn deliver(&self, topic: &str) -> String {
+        let id = self.stage().publish(topic, "{}");
+        self.stage().wait_until(&id, "delivered");
         id
     }
 
     /// Waits until an attempt has failed with all of `words`. The message must go on waiting.
-    pub fn wait_for_retry(&self, id: &str, words: &[&str]) {
+    fn wait_for_retry(&self, id: &str, words: &[&str]) {
         let mut shown = Value::Null;
         let found = wait_for(PATIENCE, || {
-            shown = self.show(id);
+            shown = self.stage().show(id);
             shown["last_error"].as_str().is_some_and(|error| words.iter().all(|word| error.contains(word)))
         });
         assert!(
@@ -49,14 +55,14 @@ impl Stage {
 
     /// Waits until the doctor's finding about the broker has this verdict and these words. A busy machine may let a try
     /// end by its timeout.
-    pub fn wait_for_finding(&self, verdict: &str, words: &str) {
+    fn wait_for_finding(&self, verdict: &str, words: &str) {
         self.wait_for_finding_of("broker", verdict, words);
     }
 
-    pub fn wait_for_finding_of(&self, check: &str, verdict: &str, words: &str) {
+    fn wait_for_finding_of(&self, check: &str, verdict: &str, words: &str) {
         let mut said = String::new();
         let found = wait_for(PATIENCE, || {
-            said = self.outboxd(&["doctor"]).stdout;
+            said = self.stage().outboxd(&["doctor"]).stdout;
             said.lines().any(|line| line.starts_with(&format!("{verdict:<4}  {check}")) && line.contains(words))
         });
         assert!(found && !said.contains("canary"), "no {verdict} with {words:?}: {said}");
@@ -70,8 +76,5 @@ pub fn numbered(numbers: std::ops::Range<usize>) -> Vec<String> {
 
 /// The body at a path of the admin address.
 pub fn get(admin: &str, path: &str) -> String {
-    let (mut stream, mut answer) = (std::net::TcpStream::connect(admin).expect("the relay listens"), String::new());
-    write!(stream, "GET {path} HTTP/1.0\r\nhost: {admin}\r\n\r\n").expect("written");
-    stream.read_to_string(&mut answer).expect("an answer");
-    answer.split_once("\r\n\r\n").expect("a body").1.into()
+    outboxd_test_support::http::get(admin, path).split_once("\r\n\r\n").expect("a body").1.into()
 }

@@ -7,8 +7,6 @@ mod real {
 }
 mod servers;
 mod shop;
-#[path = "../relay/stage.rs"]
-mod stage;
 
 use outboxd::brokers::Protocol::Kafka;
 use outboxd_test_support::proxy::Proxy;
@@ -18,10 +16,10 @@ use servers::{Peer, Server, programs};
 /// tansu is not killed: it keeps its messages in memory here.
 #[test]
 fn chaos_loses_nothing() {
-    let Some(tansu) = programs::tansu() else { return };
+    let tansu = programs::tansu();
     let proxy = Proxy::before_port(tansu.port);
     let tansu = tansu.variable("ADVERTISED_LISTENER_URL", format!("tcp://127.0.0.1:{}", proxy.port())).started();
-    let Some(peer) = Peer::of(Kafka, Server::Other(tansu)) else { return };
+    let peer = Peer::of(Kafka, Server::Other(tansu));
 
     real::each::a_message_arrives_with_its_id_key_and_headers(&peer);
     real::chaos::with_faults("tansu", &peer, &proxy, &[Cut, SwallowedConfirmations, Silence, KilledRelay]);

@@ -26,7 +26,7 @@ const SOLD_A_STEP: usize = 5;
 #[test]
 fn nothing_comes_of_it_when_the_clock_of_a_relay_jumps() {
     let _alone = alone();
-    let Some(clock) = FakeClock::new() else { return };
+    let clock = FakeClock::start();
     let stage = Stage::new(Some(TestPostgres::shared().database()), Lapses::Default, THINK_MAX);
     let seed = Seed::of_run();
     let market = Market::open(&stage, stage.database(), seed);
@@ -71,7 +71,7 @@ fn told_last(log: &str) -> SystemTime {
 #[test]
 fn nothing_is_lost_when_the_clock_of_the_database_jumps() {
     let _alone = alone();
-    let Some(clock) = FakeClock::new() else { return };
+    let clock = FakeClock::start();
     let server = TestPostgres::start_by(&clock);
     // At an hour ahead every lease has lapsed, again and again.
     let stage = Stage::new(Some(server.url()), Lapses::Many, THINK_MAX);

@@ -24,7 +24,7 @@ pub struct OtherLanguage {
 impl OtherLanguage {
     /// Starts the program; answers nothing if Python or its driver is missing.
     pub fn start(url: &str, seed: u64, records: Arc<Records>) -> Option<OtherLanguage> {
-        let python = tool("python")?.join("bin/python");
+        let python = tool("python").join("bin/python");
         let script = outboxd_test_support::repository().join("tests/chaos/producer.py");
         let mut command = Command::new(python);
         command.arg(script).args([url, TOPIC, &seed.to_string()]).stdin(Stdio::piped()).stdout(Stdio::piped());

@@ -5,7 +5,7 @@ use crate::round::{Rare, Round, alone};
 use crate::scenario::run_round;
 use crate::server::Server;
 
-/// The faults of relays and server in CI.
+/// The faults of relays and server in one round.
 const KILLS: Numbers = Numbers {
     kills: 300,
     pauses: 60,
@@ -18,7 +18,7 @@ const KILLS: Numbers = Numbers {
     ..Numbers::NONE
 };
 
-/// The faults of the network in CI.
+/// The faults of the network in one round.
 const NETWORK: Numbers =
     Numbers { kills: 20, cuts: 6, blackholes: 3, half_opens: 3, delays: 3, swallowed_replies: 10, ..Numbers::NONE };
 

@@ -28,7 +28,7 @@ const LARGE_BYTES: usize = 900_000;
 #[test]
 fn nothing_is_lost_when_the_disk_of_postgres_is_full() {
     let _alone = alone();
-    let Some(disk) = SmallDisk::mount(160) else { return };
+    let disk = SmallDisk::mount(160);
     let server = TestPostgres::start_in(disk.folder(), &["min_wal_size=32MB", "max_wal_size=48MB"]);
     let stage = Stage::new(Some(server.url()), Lapses::Many, THINK_MAX);
     let fill = || {
@@ -43,7 +43,7 @@ fn nothing_is_lost_when_the_disk_of_postgres_is_full() {
 #[test]
 fn nothing_is_lost_when_the_disk_of_sqlite_is_full() {
     let _alone = alone();
-    let Some(disk) = SmallDisk::mount(24) else { return };
+    let disk = SmallDisk::mount(24);
     let database = format!("sqlite:{}", disk.folder().join("outbox.db").display());
     let stage = Stage::new(Some(database.clone()), Lapses::Many, THINK_MAX);
     full_again_and_again(stage, &disk, || disk.fill(), || assert_eq!(block_on(truth::integrity(&database)), "ok"));

@@ -20,7 +20,7 @@ const THINK_MAX: Duration = Duration::from_millis(60);
 const ROUND_MAX: Duration = Duration::from_secs(300);
 const CHECK_EVERY: Duration = Duration::from_secs(3);
 
-/// The faults in CI.
+/// The faults in one round.
 const NUMBERS: Numbers = Numbers { kills: 200, pauses: 10, leaves: 10, ..Numbers::NONE };
 
 #[test]

@@ -58,7 +58,7 @@ fn nothing_is_lost_on_sqlite_from_schema_5() {
 
 fn from_release(release: &str, schema: i64, name: &'static str, server: fn() -> Option<Server>) {
     let _alone = alone();
-    let Some(released) = tool(release) else { return };
+    let released = tool(release);
     Round::repeat(name, |seed| upgrade(&released, schema, server().as_ref(), seed));
 }
 

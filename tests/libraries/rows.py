@@ -27,7 +27,7 @@ class Row:
     fails: str = ""
     """Text in the error of a library that can't be built or loaded."""
     quick: bool = False
-    """Whether tests/all runs the row."""
+    """Whether `tests/all languages` runs the row."""
     note: str = ""
     limits: dict[str, str | int] = field(default_factory=dict)
 

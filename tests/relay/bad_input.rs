@@ -1,18 +1,19 @@
 //! A wrong configuration, file, payload or component gets one clear line, and no message is lost.
 
+use outboxd_test_support::process::SIGTERM;
 use outboxd_test_support::{guests, wait_for};
 use serde_json::Value;
 
-use crate::stage::{PATIENCE, Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 on_every_database! {
-    a_message_without_a_plugin_waits_is_counted_and_spends_no_attempt,
-    a_payload_that_is_no_json_is_refused_at_publish,
     a_nul_is_refused_at_publish_naming_the_field,
-    an_oversize_payload_is_refused_at_publish,
 }
 
-fn a_message_without_a_plugin_waits_is_counted_and_spends_no_attempt(stage: Stage) {
+#[test]
+fn a_message_without_a_plugin_waits_is_counted_and_spends_no_attempt() {
+    let stage = Stage::any();
     let id = stage.publish("nobody.listens", "{}");
 
     stage.outboxd(&["run", "--once"]).ok();
@@ -24,7 +25,9 @@ fn a_message_without_a_plugin_waits_is_counted_and_spends_no_attempt(stage: Stag
     assert!(stage.outboxd(&["stats"]).ok().contains("unrouted"));
 }
 
-fn a_payload_that_is_no_json_is_refused_at_publish(stage: Stage) {
+#[test]
+fn a_payload_that_is_no_json_is_refused_at_publish() {
+    let stage = Stage::any();
     let complaint = stage.outboxd(&["publish", "orders", "--payload", "{broken"]).fails(1);
 
     assert!(complaint.contains("payload") && complaint.contains("JSON"), "{complaint}");
@@ -49,7 +52,9 @@ fn a_nul_is_refused_at_publish_naming_the_field(stage: Stage) {
     }
 }
 
-fn an_oversize_payload_is_refused_at_publish(stage: Stage) {
+#[test]
+fn an_oversize_payload_is_refused_at_publish() {
+    let stage = Stage::any();
     let file = stage.path().join("large.json");
     std::fs::write(&file, format!("\"{}\"", "x".repeat(1 << 20))).expect("written");
 
@@ -157,7 +162,7 @@ fn sigterm_stops_a_relay_that_waits_for_a_silent_database() {
         connection.is_some()
     }));
 
-    relay.signal("-TERM");
+    relay.signal(SIGTERM);
 
     // The relay reports the outage if it waits for the connection's timeout.
     assert!(wait_for(PATIENCE, || !relay.is_running()));

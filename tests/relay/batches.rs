@@ -13,16 +13,11 @@ use outboxd_test_support::{guests, wait_for};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::stage::{PATIENCE, Stage, on_every_database};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const HANDLER: &str = include_str!("batches/rows.js");
 /// Longer than any test.
 const FOREVER: Duration = Duration::from_secs(600);
-
-on_every_database! {
-    a_backlog_arrives_in_one_batch_and_a_partial_failure_fails_only_its_message,
-    a_batch_has_one_message_of_each_ordered_key,
-}
 
 /// Installs `rows.js` for the topic `rows`. `keys` are dotted keys of its manifest.
 fn install(stage: &Stage, receiver: &Receiver, keys: &str) {
@@ -57,7 +52,9 @@ fn assert_delivered_at_first_attempt(stage: &Stage, count: usize) {
     assert!(retried.is_empty(), "{retried:?}");
 }
 
-fn a_backlog_arrives_in_one_batch_and_a_partial_failure_fails_only_its_message(stage: Stage) {
+#[test]
+fn a_backlog_arrives_in_one_batch_and_a_partial_failure_fails_only_its_message() {
+    let stage = Stage::any();
     let receiver = Receiver::start();
     install(&stage, &receiver, "batch = { count = 500, wait = \"10s\" }");
     let ids = publish(&stage, 500, &[(499, "cancel")]);
@@ -71,7 +68,9 @@ fn a_backlog_arrives_in_one_batch_and_a_partial_failure_fails_only_its_message(s
     assert!(key.len() == 36 && !ids.contains(&key), "{key}");
 }
 
-fn a_batch_has_one_message_of_each_ordered_key(stage: Stage) {
+#[test]
+fn a_batch_has_one_message_of_each_ordered_key() {
+    let stage = Stage::any();
     let receiver = Receiver::start();
     install(&stage, &receiver, "ordered = true\nbatch = { count = 100, wait = \"200ms\" }");
     let payloads = [json!({ "n": 0 }), json!({ "n": 1, "do": "retry" }), json!({ "n": 2 })].map(|row| row.to_string());

@@ -4,8 +4,9 @@ use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::{guests, wait_for};
 use serde_json::{Value, json};
 
-use crate::health::get;
-use crate::stage::{PATIENCE, Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::http::get;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const PROTOBUF: &str = "application/x-protobuf";
 const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";

@@ -7,7 +7,7 @@ use std::path::Path;
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::{guests, wait_for};
 
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const PASSWORD: &str = "canary-of-the-database";
 const TOKEN: &str = "canary-of-the-admin";
@@ -36,6 +36,7 @@ fn files_hold(folder: &Path, canary: &str) -> bool {
 
 #[test]
 fn no_secret_shows_in_logs_metrics_admin_answers_errors_rows_or_files() {
+    outboxd_test_support::tools::linux_only();
     let receiver = Receiver::start();
     // The first answer fails, so that an error and a response are kept too.
     receiver.script([Answer::status(503).body("not now")]);

@@ -6,19 +6,12 @@ use std::process::Stdio;
 use outboxd_test_support::wait_for;
 use serde_json::Value;
 
-use crate::stage::{PATIENCE, Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 on_every_database! {
     publish_prints_the_id_and_show_tells_the_story,
-    a_second_publish_with_the_same_dedup_key_answers_the_first_id,
     lines_are_published_in_one_transaction,
-    any_number_of_lines_is_published_in_the_same_memory,
-    list_filters_and_pages,
-    a_paused_topic_is_not_claimed_until_it_is_resumed,
-    a_dead_letter_is_redriven_and_delivered,
-    discard_makes_a_live_message_dead,
-    retry_now_makes_a_delayed_message_due,
-    purge_deletes_only_what_is_finished,
     migrate_can_be_run_again_and_printed,
 }
 
@@ -40,7 +33,9 @@ fn publish_prints_the_id_and_show_tells_the_story(stage: Stage) {
     assert!(story.contains("no attempt yet") && story.contains("shop-7"), "{story}");
 }
 
-fn a_second_publish_with_the_same_dedup_key_answers_the_first_id(stage: Stage) {
+#[test]
+fn a_second_publish_with_the_same_dedup_key_answers_the_first_id() {
+    let stage = Stage::any();
     let args = ["publish", "orders", "--payload", "{}", "--dedup-key", "order-1"];
 
     let first = stage.outboxd(&args).ok();
@@ -61,7 +56,10 @@ fn lines_are_published_in_one_transaction(stage: Stage) {
     assert_eq!(json(&stage.outboxd(&["messages", "list", "--json"]).ok()).as_array().map(Vec::len), Some(3));
 }
 
-fn any_number_of_lines_is_published_in_the_same_memory(stage: Stage) {
+#[test]
+fn any_number_of_lines_is_published_in_the_same_memory() {
+    outboxd_test_support::tools::linux_only();
+    let stage = Stage::any();
     let peak_kib = |lines: usize| {
         let file = stage.path().join("lines");
         std::fs::write(&file, "{}\n".repeat(lines)).expect("written");
@@ -84,7 +82,9 @@ fn any_number_of_lines_is_published_in_the_same_memory(stage: Stage) {
     assert!(many < few + 8 * 1024, "{few} KiB for 3,000 lines, {many} KiB for 60,000");
 }
 
-fn list_filters_and_pages(stage: Stage) {
+#[test]
+fn list_filters_and_pages() {
+    let stage = Stage::any();
     stage.publish_lines("a", &vec!["{}".into(); 5]);
     stage.publish_lines("b", &vec!["{}".into(); 2]);
 
@@ -101,7 +101,9 @@ fn list_filters_and_pages(stage: Stage) {
     stage.outboxd(&["messages", "list", "--state", "ded"]).fails(2);
 }
 
-fn a_paused_topic_is_not_claimed_until_it_is_resumed(stage: Stage) {
+#[test]
+fn a_paused_topic_is_not_claimed_until_it_is_resumed() {
+    let stage = Stage::any();
     stage.install_verbs("");
     let id = stage.publish("verbs", r#"{"do":"succeed"}"#);
     stage.outboxd(&["pause", "verbs"]).ok();
@@ -117,7 +119,9 @@ fn a_paused_topic_is_not_claimed_until_it_is_resumed(stage: Stage) {
     assert_eq!(stage.show(&id)["state"], "delivered");
 }
 
-fn a_dead_letter_is_redriven_and_delivered(stage: Stage) {
+#[test]
+fn a_dead_letter_is_redriven_and_delivered() {
+    let stage = Stage::any();
     stage.install_verbs("");
     let id = stage.publish("verbs", r#"{"do":"cancel"}"#);
     stage.outboxd(&["run", "--once"]).ok();
@@ -132,7 +136,9 @@ fn a_dead_letter_is_redriven_and_delivered(stage: Stage) {
     stage.outboxd(&["redrive"]).fails(2);
 }
 
-fn discard_makes_a_live_message_dead(stage: Stage) {
+#[test]
+fn discard_makes_a_live_message_dead() {
+    let stage = Stage::any();
     let id = stage.publish("orders", "{}");
 
     stage.outboxd(&["messages", "discard", &id]).ok();
@@ -142,7 +148,9 @@ fn discard_makes_a_live_message_dead(stage: Stage) {
     stage.outboxd(&["messages", "discard", &id]).fails(1);
 }
 
-fn retry_now_makes_a_delayed_message_due(stage: Stage) {
+#[test]
+fn retry_now_makes_a_delayed_message_due() {
+    let stage = Stage::any();
     stage.install_verbs("");
     let args = ["publish", "verbs", "--payload", r#"{"do":"succeed"}"#, "--delay", "1h"];
     let id = stage.outboxd(&args).ok().trim().to_owned();
@@ -159,7 +167,9 @@ fn retry_now_makes_a_delayed_message_due(stage: Stage) {
     stage.outboxd(&["messages", "retry-now", &id]).fails(1);
 }
 
-fn purge_deletes_only_what_is_finished(stage: Stage) {
+#[test]
+fn purge_deletes_only_what_is_finished() {
+    let stage = Stage::any();
     stage.install_verbs("");
     let delivered = stage.publish("verbs", r#"{"do":"succeed"}"#);
     stage.outboxd(&["run", "--once"]).ok();
@@ -197,10 +207,11 @@ fn check_prints_the_resolved_configuration_without_secrets() {
 
 /// Runs a command on a terminal and answers everything that it shows.
 fn on_a_terminal(stage: &Stage, args: &[&str]) -> String {
+    outboxd_test_support::tools::linux_only();
     let outboxd = stage.command(args);
     let words = std::iter::once(outboxd.get_program()).chain(outboxd.get_args());
     let line = words.map(|word| format!("'{}'", word.to_str().expect("text"))).collect::<Vec<_>>().join(" ");
-    let mut script = std::process::Command::new("script");
+    let mut script = std::process::Command::new(outboxd_test_support::tools::program("script", "bsdutils"));
     script.args(["--quiet", "--return", "--command", &line, "/dev/null"]).current_dir(stage.path());
     script.envs(outboxd.get_envs().filter_map(|(name, value)| Some((name, value?)))).env("TERM", "xterm");
     let output = script.stdin(std::process::Stdio::null()).output().expect("script (Debian: bsdutils) runs");
@@ -259,7 +270,7 @@ fn a_short_lease_does_not_shorten_the_statements_of_a_command() {
     let slow_pause =
         "create function slow() returns trigger language plpgsql as 'begin perform pg_sleep(1); return new; end';
         create trigger slow before insert on outbox_control for each row execute function slow()";
-    crate::page::execute(&stage.database, slow_pause);
+    outboxd_test_support::sql::execute(&stage.database, slow_pause);
 
     stage.outboxd(&["pause", "orders"]).ok();
 

@@ -5,7 +5,7 @@ use std::sync::mpsc::channel;
 use outboxd_test_support::receiver::{Answer, Receiver};
 use sqlx::{Connection as _, SqliteConnection};
 
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 /// Makes every lease look as if it had expired an hour ago, like a clock that jumps forward.
 fn leap(stage: &Stage) {

@@ -5,12 +5,12 @@ use outboxd_test_support::guests;
 use outboxd_test_support::receiver::Receiver;
 use sqlx::Connection as _;
 
-use crate::stage::{PATIENCE, Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 on_every_database! {
     what_was_rolled_back_is_never_delivered,
     the_webhook_plugin_delivers_the_very_bytes_signed_by_the_host,
-    a_plugin_dropped_into_the_folder_is_picked_up,
 }
 
 const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
@@ -89,7 +89,9 @@ fn the_webhook_plugin_delivers_the_very_bytes_signed_by_the_host(stage: Stage) {
     assert_eq!(stage.show(&id)["state"], "delivered");
 }
 
-fn a_plugin_dropped_into_the_folder_is_picked_up(stage: Stage) {
+#[test]
+fn a_plugin_dropped_into_the_folder_is_picked_up() {
+    let stage = Stage::any();
     let id = stage.publish("verbs", r#"{"do":"succeed"}"#);
     let relay = stage.relay();
     relay.wait_for_log("delivering from");

@@ -5,10 +5,11 @@ use std::process::{Command, Output, Stdio};
 
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
+use outboxd_test_support::process::{SIGINT, send_signal};
 use outboxd_test_support::{guests, wait_for};
 use tempfile::TempDir;
 
-use crate::stage::{PATIENCE, cache};
+use outboxd_test_support::stage::{PATIENCE, cache};
 
 /// A plugins folder, and a folder for temporary files that must be empty in the end.
 struct Place {
@@ -114,10 +115,9 @@ fn interrupted_it_ends_its_relay_and_leaves_nothing_behind() {
     assert!(wait_for(PATIENCE, || said("the shop opens")), "{:?}", std::fs::read_to_string(&log));
     let relays = relays_of(place.temporary.path());
 
-    let signalled = Command::new("kill").args(["-INT", &demo.id().to_string()]).status().expect("kill runs");
+    send_signal(demo.id(), SIGINT);
     let status = demo.wait().expect("our child");
 
-    assert!(signalled.success());
     assert_eq!(status.code(), Some(1), "{:?}", std::fs::read_to_string(&log));
     assert_eq!(relays.len(), 1, "one relay was running");
     assert_eq!(relays_of(place.temporary.path()), Vec::<u32>::new());

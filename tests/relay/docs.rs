@@ -7,17 +7,24 @@ use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::receiver::Receiver;
 use outboxd_test_support::repository;
+use outboxd_test_support::tools::program;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::stage::{Stage, cache};
+use outboxd_test_support::stage::{Stage, cache};
 
 fn check_docs(root: &Path) -> Output {
-    Command::new(repository().join("tests/check-docs")).arg(root).output().expect("python3 is installed")
+    let mut python = Command::new(program("python3", "python3"));
+    python.arg(repository().join("tests/check-docs")).arg(root).output().expect("Python runs")
 }
 
 #[test]
 fn links_cited_pages_and_quoted_errors_exist() {
+    program("git", "git");
+    if !repository().join(".git").exists() {
+        outboxd_test_support::skip("a git clone instead of an archive");
+    }
+
     let output = check_docs(&repository());
 
     assert!(output.status.success(), "{}{output:?}", String::from_utf8_lossy(&output.stdout));
@@ -41,7 +48,7 @@ fn the_link_checker_reports_each_kind_of_problem() {
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, named(text)).unwrap();
     }
-    Command::new("git").arg("init").current_dir(&root).output().unwrap();
+    Command::new(program("git", "git")).arg("init").current_dir(&root).output().unwrap();
 
     let output = check_docs(root.path());
 
@@ -60,7 +67,7 @@ fn follow(tutorial: &str, receiver: &Receiver, database: Option<String>) -> Temp
     let script = blocks.collect::<String>().replace("http://127.0.0.1:9000", &receiver.url(""));
     let outboxd = Path::new(env!("CARGO_BIN_EXE_outboxd")).parent().unwrap().to_owned();
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let postgres = database.as_ref().map(|_| TestPostgres::programs().expect("PostgreSQL is installed"));
+    let postgres = database.as_ref().map(|_| TestPostgres::programs());
     let path = std::env::join_paths([outboxd].into_iter().chain(postgres).chain(std::env::split_paths(&path)));
     let dir = TempDir::new().unwrap();
 
@@ -129,8 +136,8 @@ fn the_scaling_guide_delivers_from_a_file_and_from_shards() {
 #[test]
 fn the_commands_of_the_guide_to_several_outboxes_work() {
     let (guide, shop) = (include_str!("../../docs/guides/multiple-outboxes.md"), TestPostgres::shared().database());
-    crate::page::execute(&shop, "create schema acme; create table tenants as select 'acme' as name");
-    let settings = crate::page::block(guide, "Serve several outboxes");
+    outboxd_test_support::sql::execute(&shop, "create schema acme; create table tenants as select 'acme' as name");
+    let settings = outboxd_test_support::docs::block(guide, "Serve several outboxes");
     let setup = format!(
         "mkdir plugins\necho 'component = \"builtin:print\"' > plugins/print.toml\ncat > outboxd.toml <<'END'\n{settings}END\n"
     );
@@ -154,7 +161,7 @@ fn a_relay_exports_its_metrics_with_help_and_the_documented_labels() {
     stage.wait_until(&stage.publish("verbs", r#"{"do": "cancel"}"#), "dead");
     stage.wait_until(&stage.publish("verbs", r#"{"do": "succeed"}"#), "delivered");
 
-    let exported = crate::health::get(&relay.admin(), "/metrics");
+    let exported = outboxd_test_support::http::get(&relay.admin(), "/metrics");
 
     assert!(exported.contains("outboxd_guest_memory_bytes{"), "{exported}");
     let names = exported.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());

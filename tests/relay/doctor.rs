@@ -5,19 +5,18 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use outboxd_test_support::pgbouncer::TestPgBouncer;
 use outboxd_test_support::postgres::TestPostgres;
-use outboxd_test_support::skip;
+use outboxd_test_support::tools::unshare;
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection, SqliteConnection};
 
-use crate::stage::{Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::stage::Stage;
 
 on_every_database! {
     a_sound_outbox_is_told_to_be_so,
     what_is_missing_is_a_failure_that_says_how_to_make_it,
     what_waits_for_a_person_is_told,
     the_size_of_kept_messages_is_projected,
-    a_plugins_folder_that_everybody_may_write_is_a_failure,
-    a_secret_without_a_value_and_an_authority_that_cannot_be_read_are_failures,
 }
 
 /// Runs doctor and answers its findings.
@@ -133,7 +132,9 @@ fn what_waits_for_a_person_is_told(stage: Stage) {
     assert_says(&finding(&stage, "messages"), "warn", "dead letters: 1, paused topics: 1", "outboxd stats");
 }
 
-fn a_plugins_folder_that_everybody_may_write_is_a_failure(stage: Stage) {
+#[test]
+fn a_plugins_folder_that_everybody_may_write_is_a_failure() {
+    let stage = Stage::any();
     let chmod = |mode| std::fs::set_permissions(stage.plugins(), std::fs::Permissions::from_mode(mode)).expect("set");
 
     chmod(0o777);
@@ -144,7 +145,9 @@ fn a_plugins_folder_that_everybody_may_write_is_a_failure(stage: Stage) {
     assert_says(&finding(&stage, "plugins folder"), "ok", "only their owner", "");
 }
 
-fn a_secret_without_a_value_and_an_authority_that_cannot_be_read_are_failures(stage: Stage) {
+#[test]
+fn a_secret_without_a_value_and_an_authority_that_cannot_be_read_are_failures() {
+    let stage = Stage::any();
     stage.configure("extra_ca = [\"/nowhere/ca.pem\"]\n[secrets]\nSHOP_KEY = { env = \"OUTBOXD_TEST_ABSENT\" }");
 
     assert_says(&finding(&stage, "configuration"), "fail", "OUTBOXD_TEST_ABSENT", "refuses");
@@ -223,16 +226,13 @@ fn a_host_without_inotify_instances_is_told() {
     let stage = Stage::sqlite();
     let outboxd = stage.command(&["doctor", "--json"]);
     // A user namespace has its own limits.
-    let mut shell = std::process::Command::new("unshare");
-    shell.args(["--user", "--map-root-user", "sh", "-c"]);
+    let mut shell = unshare(&["--user", "--map-root-user"]);
+    shell.args(["sh", "-c"]);
     shell.arg("echo 0 > /proc/sys/user/max_inotify_instances && exec \"$@\"").arg("sh");
     shell.arg(outboxd.get_program()).args(outboxd.get_args()).current_dir(stage.path());
 
     let output = shell.output().expect("unshare runs");
 
-    if output.stdout.is_empty() {
-        return skip(&format!("no user namespace: {}", String::from_utf8_lossy(&output.stderr)));
-    }
     let findings: Vec<Value> = serde_json::from_slice(&output.stdout).expect("JSON");
     let found = findings.iter().find(|finding| finding["check"] == "watching").expect("said");
     assert_says(found, "warn", "cannot be watched", "max_user_instances");
@@ -244,16 +244,13 @@ fn a_plugins_folder_that_is_mounted_read_only_is_nobodys_to_write() {
     std::fs::set_permissions(stage.plugins(), std::fs::Permissions::from_mode(0o777)).expect("set");
     let outboxd = stage.command(&["doctor", "--json"]);
     // A ConfigMap is mounted like this, with a mode that lets everybody write.
-    let mut shell = std::process::Command::new("unshare");
-    shell.args(["--user", "--map-root-user", "--mount", "sh", "-c"]);
+    let mut shell = unshare(&["--user", "--map-root-user", "--mount"]);
+    shell.args(["sh", "-c"]);
     shell.arg("mount --bind \"$0\" \"$0\" && mount -o remount,bind,ro \"$0\" && exec \"$@\"").arg(stage.plugins());
     shell.arg(outboxd.get_program()).args(outboxd.get_args()).current_dir(stage.path());
 
     let output = shell.output().expect("unshare runs");
 
-    if output.stdout.is_empty() {
-        return skip(&format!("no user namespace: {}", String::from_utf8_lossy(&output.stderr)));
-    }
     let findings: Vec<Value> = serde_json::from_slice(&output.stdout).expect("JSON");
     let found = findings.iter().find(|finding| finding["check"] == "plugins folder").expect("said");
     assert_says(found, "ok", "only their owner", "");
@@ -389,7 +386,7 @@ fn a_prepared_transaction_that_holds_a_snapshot_is_named() {
 #[test]
 fn a_pooler_that_was_not_configured_is_found() {
     let stage = Stage::postgres();
-    let Some(pooler) = TestPgBouncer::shared() else { return skip("there is no pgbouncer") };
+    let pooler = TestPgBouncer::shared();
     let pooled = ["--database", &pooler.url_of(&stage.database)];
 
     assert_says(
@@ -420,7 +417,7 @@ fn a_relay_that_listens_is_seen_and_a_role_that_lacks_a_right_is_told_which() {
     let relay = stage.relay();
     relay.wait_for_log("delivering from");
 
-    let seen = outboxd_test_support::wait_for(crate::stage::PATIENCE, || {
+    let seen = outboxd_test_support::wait_for(outboxd_test_support::stage::PATIENCE, || {
         finding(&stage, "wake-up")["found"].as_str().is_some_and(|found| found.contains("1 relay listens"))
     });
 

@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use outboxd_test_support::wait_for;
 
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 #[test]
 fn what_cannot_be_meant_is_refused_as_wrong_usage() {
@@ -102,6 +102,7 @@ fn a_message_that_no_plugin_handles_is_told_by_once() {
 
 #[test]
 fn a_disk_that_is_full_is_a_failure_and_a_reader_that_went_away_is_none() {
+    outboxd_test_support::tools::linux_only();
     let stage = Stage::sqlite();
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").expect("/dev/full");
     let (gone, ours) = UnixStream::pair().expect("a pair");
@@ -154,6 +155,7 @@ fn a_reader_of_the_log_that_stands_still_stops_no_delivery() {
 /// The usual limit of 1,024 files is too low, since each connection of a plugin is a file.
 #[test]
 fn a_relay_opens_as_many_files_as_its_host_lets_it() {
+    outboxd_test_support::tools::linux_only();
     let stage = Stage::sqlite();
     let outboxd = stage.command(&["run", "--admin", "127.0.0.1:0"]);
     let mut limited = std::process::Command::new("sh");

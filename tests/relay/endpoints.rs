@@ -3,7 +3,6 @@
 mod chaos;
 mod health;
 mod hostile;
-mod tutorial;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +13,8 @@ use outboxd_test_support::wait_for;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use crate::stage::{PATIENCE, Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const COPIES: &str = "hooks/@endpoints";
 const WEBHOOK: &str = "component = \"builtin:webhook\"\nsubscribe = [\"orders.*\", \"users\"]\n";
@@ -23,8 +23,6 @@ const LOOPBACK: &str = "grants.hosts = [\"http://127.0.0.1:*\"]\n";
 
 on_every_database! {
     a_message_reaches_its_tenants_matching_endpoints_and_no_others,
-    a_waiting_copy_follows_a_new_url_and_secret_and_ends_with_its_endpoint,
-    a_dedup_key_applies_per_endpoint_and_topic,
 }
 
 /// An application with the plugin `hooks`, and one server for all of its customers.
@@ -178,8 +176,9 @@ fn a_message_reaches_its_tenants_matching_endpoints_and_no_others(stage: Stage) 
     }
 }
 
-fn a_waiting_copy_follows_a_new_url_and_secret_and_ends_with_its_endpoint(stage: Stage) {
-    let shop = Shop::open(stage, "retry = { base = \"1h\", max = \"1h\", jitter = 0.0 }");
+#[test]
+fn a_waiting_copy_follows_a_new_url_and_secret_and_ends_with_its_endpoint() {
+    let shop = Shop::open(Stage::any(), "retry = { base = \"1h\", max = \"1h\", jitter = 0.0 }");
     shop.receiver.answer(|request| Answer::status(if request.path == "/new" { 200 } else { 500 }));
     let (moved, deleted) = (shop.add("acme", "/old", "*"), shop.add("acme", "/deleted", "*"));
     let id = shop.publish("orders.paid", "acme", &[]);
@@ -203,15 +202,16 @@ fn a_waiting_copy_follows_a_new_url_and_secret_and_ends_with_its_endpoint(stage:
     assert_eq!(shop.ends(), ["dead no-endpoint", "delivered", "delivered"]);
 }
 
-fn a_dedup_key_applies_per_endpoint_and_topic(stage: Stage) {
-    let shop = Shop::open(stage, "");
+#[test]
+fn a_dedup_key_applies_per_endpoint_and_topic() {
+    let shop = Shop::open(Stage::any(), "");
     shop.stage.outboxd(&["pause", COPIES]).ok();
     shop.add("acme", "/a", "*");
     shop.add("acme", "/b", "*");
     shop.publish("orders.paid", "acme", &["--dedup-key", "7"]);
     shop.publish("users", "acme", &["--dedup-key", "7"]);
     shop.run_once();
-    crate::page::execute(&shop.stage.database, "delete from outbox where state = 'delivered'");
+    outboxd_test_support::sql::execute(&shop.stage.database, "delete from outbox where state = 'delivered'");
 
     shop.publish("users", "acme", &["--dedup-key", "7"]);
     shop.run_once();

@@ -3,7 +3,7 @@
 use outboxd_test_support::guests;
 use outboxd_test_support::receiver::Receiver;
 
-use crate::stage::Stage;
+use outboxd_test_support::stage::Stage;
 
 #[test]
 fn an_error_about_the_database_names_it_and_the_setting_it_came_from() {

@@ -9,10 +9,10 @@ use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::wait_for;
 use serde_json::Value;
 
-use crate::stage::{PATIENCE, Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 on_every_database! {
-    bad_messages_hurt_only_themselves,
     a_recovery_and_a_new_version_retry_what_has_failed,
 }
 
@@ -64,7 +64,9 @@ fn requests(receiver: &Receiver, path: &str) -> usize {
     receiver.received().iter().filter(|request| request.path == path).count()
 }
 
-fn bad_messages_hurt_only_themselves(stage: Stage) {
+#[test]
+fn bad_messages_hurt_only_themselves() {
+    let stage = Stage::any();
     const BAD: &str = r#"{"customer": null}"#;
     const GOOD: &str = r#"{"customer": {"email": "a@example.com"}}"#;
     let receiver = Receiver::start();

@@ -8,7 +8,7 @@ use outboxd_test_support::guests;
 use serde_json::Value;
 use sqlx::{Connection as _, PgConnection};
 
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const COUNT: usize = 150;
 
@@ -51,6 +51,7 @@ fn middle_of_three(stage: &Stage, topics: &str) -> (i64, i64) {
 }
 
 #[test]
+#[ignore = "compares times, which needs a quiet machine; tests/long runs it"]
 fn a_topic_that_computes_in_all_its_slots_leaves_the_others_their_pace() {
     let stage = Stage::postgres();
     for (name, topics) in [("calm", "calm.*"), ("quick", "quick.*"), ("burn", "burn")] {

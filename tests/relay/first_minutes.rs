@@ -1,7 +1,7 @@
 //! The first minutes of a newcomer who has the program and nothing else: `init`, `publish`, `run`, `receive`.
 
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -9,7 +9,7 @@ use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::wait_for;
 use tempfile::TempDir;
 
-use crate::stage::{Finished, PATIENCE, RelayProcess, Stage, cache};
+use outboxd_test_support::stage::{Finished, PATIENCE, RelayProcess, Stage, cache};
 
 /// A shell in `folder` of somebody who has set no variable.
 fn typed(folder: &Path, args: &[&str]) -> Command {
@@ -131,8 +131,7 @@ fn init_writes_over_nothing_and_leaves_nothing_behind_when_it_fails() {
     let taken = place.path().join("taken");
     std::fs::create_dir_all(taken.join("plugins")).expect("a folder");
     std::fs::write(taken.join("plugins/print.toml"), "mine").expect("written");
-    let nobody = TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("its address");
-    let away = format!("postgres://shop@{nobody}/shop");
+    let away = format!("postgres://shop@127.0.0.1:{}/shop", outboxd_test_support::port::reserve_port());
     std::fs::write(place.path().join("file"), "").expect("written");
 
     for (args, words) in [

@@ -9,14 +9,15 @@ use std::time::Duration;
 
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
+use outboxd_test_support::process::SIGHUP;
 use outboxd_test_support::proxy::Proxy;
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::wait_for;
 use serde_json::{Value, json};
 
-use crate::health::{get, wait_until};
-use crate::page::{database_name, execute, number, tcp_url};
-use crate::stage::{PATIENCE, RelayProcess, Stage};
+use outboxd_test_support::http::{get, wait_until};
+use outboxd_test_support::sql::{database_name, execute, number, tcp_url};
+use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 
 /// A folder with the plugin `verbs`. Its own SQLite database lists the tenants.
 struct Fleet {
@@ -156,7 +157,7 @@ fn outboxes_on_every_database_deliver_beside_ones_that_are_down_unmigrated_or_na
     assert!(get(&address, "/readyz").ends_with("\nready\n"));
 
     fleet.configure(&(outboxes + &entry("again", &format!("{postgres}&application_name=other"))));
-    relay.signal("-HUP");
+    relay.signal(SIGHUP);
     relay.wait_for_log("is the same table as that of outbox \"pg\"");
     fleet.delivers(&fleet.migrated(unmigrated));
     fleet.delivers(&postgres);
@@ -293,7 +294,7 @@ fn sighup_adds_and_removes_outboxes_and_names_a_changed_one() {
     fleet.delivers(&b);
 
     fleet.configure(&(entry("a", &a) + "table = \"other\"\n" + &entry("c", &c)));
-    relay.signal("-HUP");
+    relay.signal(SIGHUP);
 
     relay.wait_for_log("relay{outbox=b}: the outbox was removed");
     relay.wait_for_log("a restart is needed for outboxes.a\n");
@@ -331,7 +332,7 @@ fn a_plugin_cannot_reach_the_server_of_a_new_entry_even_before_it_has_an_outbox(
     let (relay, _) = fleet.relay();
     fleet.delivers(&sqlite);
     fleet.configure(&(discovered("tenants", &tcp_url(&proxy, &server.database())) + &entry("lite", &sqlite)));
-    relay.signal("-HUP");
+    relay.signal(SIGHUP);
     relay.wait_for_log("discovery of tenants");
 
     let url = format!("http://127.0.0.1:{}/", proxy.port());
@@ -407,6 +408,6 @@ fn a_metric_shows_a_failing_discovery_and_skipped_names_until_the_entry_is_remov
     shows("failed", 0);
 
     fleet.configure(&lite);
-    relay.signal("-HUP");
+    relay.signal(SIGHUP);
     shows("skipped-names", 0);
 }

@@ -11,14 +11,13 @@ use outboxd_test_support::guests;
 use outboxd_test_support::receiver::{Answer, Receiver};
 use serde_json::{Value, json};
 
-use crate::stage::{Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::stage::Stage;
 
 const LOOPBACK: &str = "[grants]\nhosts = [\"http://127.0.0.1:*\"]\n";
 
 on_every_database! {
     a_success_publishes_and_nothing_else_does,
-    a_loop_ends_at_its_limit_of_hops,
-    a_step_that_was_saved_is_not_repeated_and_the_next_keeps_its_own_key,
 }
 
 /// Installs the guest `verbs` with the grant to publish to `next` and to `verbs`. `head` begins its manifest.
@@ -91,7 +90,9 @@ fn messages_that_exceed_a_limit_of_follow_ups_or_checkpoints_do_not_park_the_plu
     assert_eq!(stage.show(&ungranted)["state"], "pending");
 }
 
-fn a_loop_ends_at_its_limit_of_hops(stage: Stage) {
+#[test]
+fn a_loop_ends_at_its_limit_of_hops() {
+    let stage = Stage::any();
     install_publisher(&stage, "limits.hops = 3");
     stage.publish("verbs", r#"{"do": "loop"}"#);
 
@@ -103,7 +104,9 @@ fn a_loop_ends_at_its_limit_of_hops(stage: Stage) {
     assert_says(&dead[0]["last_error"], "raise limits.hops");
 }
 
-fn a_step_that_was_saved_is_not_repeated_and_the_next_keeps_its_own_key(stage: Stage) {
+#[test]
+fn a_step_that_was_saved_is_not_repeated_and_the_next_keeps_its_own_key() {
+    let stage = Stage::any();
     let receiver = Receiver::start();
     receiver.script([503, 200, 503, 503].map(Answer::status));
     install_publisher(&stage, "");

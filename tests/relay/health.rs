@@ -2,43 +2,21 @@
 
 mod failover;
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 use std::time::Duration;
 
+use outboxd_test_support::http::{get, wait_until};
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::Proxy;
 use outboxd_test_support::wait_for;
 use sqlx::{Connection as _, PgConnection};
 
-use crate::stage::{PATIENCE, RelayProcess, Stage};
+use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 
 /// Starts a relay and answers the address of its health checks.
 fn relay(stage: &Stage) -> (RelayProcess, String) {
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     let address = relay.health();
     (relay, address)
-}
-
-/// Sends a GET and answers head and body, or an empty text if nothing listens.
-pub fn get(address: &str, path: &str) -> String {
-    let mut answer = String::new();
-    if let Ok(mut stream) = TcpStream::connect(address) {
-        stream.set_read_timeout(Some(PATIENCE)).expect("set");
-        let request = format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).expect("sent");
-        stream.read_to_string(&mut answer).expect("an answer");
-    }
-    answer
-}
-
-pub fn wait_until(address: &str, path: &str, text: &str) {
-    let mut last = String::new();
-    let said = wait_for(PATIENCE, || {
-        last = get(address, path);
-        last.contains(text)
-    });
-    assert!(said, "{path} never said {text:?}:\n{last}");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use outboxd_test_support::guests;
 use serde_json::Value;
 
-use crate::stage::Stage;
+use outboxd_test_support::stage::Stage;
 
 /// Lists every field of a document, for example `headers.trace` or `[].id`.
 fn fields(document: &str) -> String {

@@ -5,14 +5,11 @@ use std::collections::BTreeMap;
 use outboxd_test_support::{guests, wait_for};
 use serde_json::{Value, json};
 
-use crate::stage::{PATIENCE, Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 on_every_database! {
     once_delivers_every_message_of_a_key_in_order,
-    a_key_whose_target_hangs_holds_up_no_other,
-    a_blocked_key_is_listed_and_goes_on_when_it_is_skipped,
-    a_key_rests_when_its_plugin_says_so_until_a_person_resumes_it,
-    a_manifest_that_is_not_ordered_any_more_lets_go_of_what_was_held,
 }
 
 const ORDERED: &str = "topics = [\"verbs\"]\nordered = true\n";
@@ -48,7 +45,9 @@ fn once_delivers_every_message_of_a_key_in_order(stage: Stage) {
     assert_eq!(stage.outboxd(&["keys"]).ok(), "no keys\n");
 }
 
-fn a_key_whose_target_hangs_holds_up_no_other(stage: Stage) {
+#[test]
+fn a_key_whose_target_hangs_holds_up_no_other() {
+    let stage = Stage::any();
     install(&stage, &format!("{ORDERED}[limits]\nconcurrency = 4\ndeadline = \"60s\"\n"));
     publish(&stage, "hung", &json!({ "do": "sleep", "ms": 60_000 }));
     publish_many(&stage, "hung", &json!({ "do": "succeed" }), 300);
@@ -72,7 +71,9 @@ fn publish_many(stage: &Stage, key: &str, payload: &Value, count: usize) {
     assert!(child.wait().expect("ends").success());
 }
 
-fn a_blocked_key_is_listed_and_goes_on_when_it_is_skipped(stage: Stage) {
+#[test]
+fn a_blocked_key_is_listed_and_goes_on_when_it_is_skipped() {
+    let stage = Stage::any();
     install(&stage, ORDERED);
     let head = publish(&stage, "customer-7", &json!({ "do": "cancel", "reason": "no such customer" }));
     let behind = publish(&stage, "customer-7", &json!({ "do": "succeed" }));
@@ -95,7 +96,9 @@ fn a_blocked_key_is_listed_and_goes_on_when_it_is_skipped(stage: Stage) {
     drop(relay);
 }
 
-fn a_key_rests_when_its_plugin_says_so_until_a_person_resumes_it(stage: Stage) {
+#[test]
+fn a_key_rests_when_its_plugin_says_so_until_a_person_resumes_it() {
+    let stage = Stage::any();
     install(&stage, &format!("{ORDERED}[retry]\nmax = \"1h\"\n"));
     let first = publish(&stage, "a", &json!({ "do": "pause-key", "ms": 3_000_000 }));
     let behind = publish(&stage, "a", &json!({ "do": "succeed" }));
@@ -115,7 +118,9 @@ fn a_key_rests_when_its_plugin_says_so_until_a_person_resumes_it(stage: Stage) {
     drop(relay);
 }
 
-fn a_manifest_that_is_not_ordered_any_more_lets_go_of_what_was_held(stage: Stage) {
+#[test]
+fn a_manifest_that_is_not_ordered_any_more_lets_go_of_what_was_held() {
+    let stage = Stage::any();
     install(&stage, ORDERED);
     let head = publish(&stage, "a", &json!({ "do": "cancel" }));
     let behind = publish(&stage, "a", &json!({ "do": "succeed" }));

@@ -9,22 +9,11 @@ use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::{guests, wait_for};
 use serde_json::{Value, json};
 
-use crate::stage::{PATIENCE, Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 on_every_database! {
-    a_key_whose_target_asks_for_rest_gets_it_though_its_plugin_says_nothing,
-    a_key_whose_target_gives_no_response_five_times_in_a_row_rests_until_one_call_succeeds,
     no_more_calls_of_a_key_than_its_limit_are_under_way,
-    calls_of_a_key_are_spaced,
-    once_ends_no_sooner_where_calls_are_hardly_spaced,
-    a_plugin_is_called_no_more_often_than_its_rate,
-    a_key_rests_while_its_calls_are_spaced_and_a_person_may_end_it,
-    once_goes_on_as_its_rate_allows_while_a_call_hangs,
-    once_waits_for_no_rate_where_nothing_is_due,
-    once_waits_for_no_rest_that_was_asked_for,
-    a_key_rests_whose_target_does_not_end_its_answers,
-    a_key_rests_whose_target_keeps_calls_until_their_deadline,
-    the_webhook_plugin_asks_for_rest_where_its_target_does_and_leaves_failures_to_the_host,
 }
 
 /// After this interim status, the receiver closes the connection without a response.
@@ -62,7 +51,9 @@ fn metrics(address: &str) -> String {
     answer
 }
 
-fn a_key_whose_target_asks_for_rest_gets_it_though_its_plugin_says_nothing(stage: Stage) {
+#[test]
+fn a_key_whose_target_asks_for_rest_gets_it_though_its_plugin_says_nothing() {
+    let stage = Stage::any();
     let receiver = Receiver::start();
     receiver.script([Answer::status(429).header("retry-after", "30000")]);
     install(&stage, "[limits]\nper_key = 2\n[retry]\nbase = \"1ms\"\nmax = \"1h\"\n");
@@ -93,7 +84,9 @@ fn a_key_whose_target_asks_for_rest_gets_it_though_its_plugin_says_nothing(stage
     drop(relay);
 }
 
-fn a_key_whose_target_gives_no_response_five_times_in_a_row_rests_until_one_call_succeeds(stage: Stage) {
+#[test]
+fn a_key_whose_target_gives_no_response_five_times_in_a_row_rests_until_one_call_succeeds() {
+    let stage = Stage::any();
     let receiver = Receiver::start();
     receiver.answer(|_| Answer::status(NO_RESPONSE));
     install(&stage, "[limits]\nper_key = 1\n[retry]\nbase = \"1h\"\nmax = \"1h\"\n");
@@ -134,7 +127,9 @@ fn no_more_calls_of_a_key_than_its_limit_are_under_way(stage: Stage) {
     relay.kill();
 }
 
-fn calls_of_a_key_are_spaced(stage: Stage) {
+#[test]
+fn calls_of_a_key_are_spaced() {
+    let stage = Stage::any();
     for order in ["", "ordered = true\n"] {
         let receiver = Receiver::start();
         // The spacing is 400 ms, which is longer than two polls.
@@ -153,7 +148,9 @@ fn calls_of_a_key_are_spaced(stage: Stage) {
 }
 
 /// A very short spacing ends between two looks at the outbox, and `run --once` must not end there.
-fn once_ends_no_sooner_where_calls_are_hardly_spaced(stage: Stage) {
+#[test]
+fn once_ends_no_sooner_where_calls_are_hardly_spaced() {
+    let stage = Stage::any();
     install(&stage, "[limits]\nper_key_rate = \"200/s\"\n");
     let order = json!({ "do": "succeed" }).to_string();
     let published = stage.publish_lines_of_key("verbs", "a", &vec![order; 60]);
@@ -163,7 +160,9 @@ fn once_ends_no_sooner_where_calls_are_hardly_spaced(stage: Stage) {
     assert!(published.iter().all(|id| stage.show(id)["state"] == "delivered"), "a run to the end waits for them");
 }
 
-fn a_key_rests_while_its_calls_are_spaced_and_a_person_may_end_it(stage: Stage) {
+#[test]
+fn a_key_rests_while_its_calls_are_spaced_and_a_person_may_end_it() {
+    let stage = Stage::any();
     install(&stage, "[limits]\nper_key_rate = \"1/h\"\n");
     let published = [(); 2].map(|()| publish(&stage, "a", &json!({ "do": "succeed" })));
     let relay = stage.relay();
@@ -180,7 +179,9 @@ fn a_key_rests_while_its_calls_are_spaced_and_a_person_may_end_it(stage: Stage) 
     drop(relay);
 }
 
-fn a_plugin_is_called_no_more_often_than_its_rate(stage: Stage) {
+#[test]
+fn a_plugin_is_called_no_more_often_than_its_rate() {
+    let stage = Stage::any();
     let receiver = Receiver::start();
     install(&stage, "[limits]\nrate = \"20/s\"\n");
     let order = json!({ "do": "http", "url": receiver.url("/") }).to_string();
@@ -196,7 +197,9 @@ fn a_plugin_is_called_no_more_often_than_its_rate(stage: Stage) {
     assert!(took > Duration::from_millis(400), "{took:?}");
 }
 
-fn once_goes_on_as_its_rate_allows_while_a_call_hangs(stage: Stage) {
+#[test]
+fn once_goes_on_as_its_rate_allows_while_a_call_hangs() {
+    let stage = Stage::any();
     let receiver = Receiver::start();
     receiver.script([Answer::status(200).after(PATIENCE)]);
     install(&stage, "[limits]\nrate = \"20/s\"\ndeadline = \"5s\"\n[retry]\nmax_attempts = 1\n");
@@ -212,7 +215,9 @@ fn once_goes_on_as_its_rate_allows_while_a_call_hangs(stage: Stage) {
     }
 }
 
-fn once_waits_for_no_rate_where_nothing_is_due(stage: Stage) {
+#[test]
+fn once_waits_for_no_rate_where_nothing_is_due() {
+    let stage = Stage::any();
     install(&stage, "[limits]\nrate = \"1/h\"\nper_key_rate = \"1/h\"\n");
     let published = publish(&stage, "a", &json!({ "do": "succeed" }));
 
@@ -225,7 +230,9 @@ fn once_waits_for_no_rate_where_nothing_is_due(stage: Stage) {
     assert_eq!(stage.show(&published)["state"], "delivered");
 }
 
-fn once_waits_for_no_rest_that_was_asked_for(stage: Stage) {
+#[test]
+fn once_waits_for_no_rest_that_was_asked_for() {
+    let stage = Stage::any();
     install(&stage, "[limits]\nper_key = 1\n[retry]\nmax = \"1h\"\n");
     let asks = publish(&stage, "a", &json!({ "do": "pause-key", "ms": 20_000 }));
     let behind = publish(&stage, "a", &json!({ "do": "succeed" }));
@@ -265,7 +272,9 @@ fn target_without_bodies() -> String {
     url
 }
 
-fn a_key_rests_whose_target_does_not_end_its_answers(stage: Stage) {
+#[test]
+fn a_key_rests_whose_target_does_not_end_its_answers() {
+    let stage = Stage::any();
     install(&stage, "[limits]\nper_key = 1\n[retry]\nbase = \"1h\"\nmax = \"1h\"\n");
     let order = json!({ "do": "echo-http", "url": target_without_bodies(), "ms": 100 });
     let published: Vec<String> = (0..6).map(|_| publish(&stage, "a", &order)).collect();
@@ -278,7 +287,9 @@ fn a_key_rests_whose_target_does_not_end_its_answers(stage: Stage) {
     drop(relay);
 }
 
-fn a_key_rests_whose_target_keeps_calls_until_their_deadline(stage: Stage) {
+#[test]
+fn a_key_rests_whose_target_keeps_calls_until_their_deadline() {
+    let stage = Stage::any();
     install(&stage, "[limits]\nper_key = 1\ndeadline = \"1s\"\n[retry]\nbase = \"1h\"\nmax = \"1h\"\n");
     let order = json!({ "do": "echo-http", "url": target_without_bodies(), "ms": 60_000 });
     let published: Vec<String> = (0..6).map(|_| publish(&stage, "a", &order)).collect();
@@ -292,7 +303,9 @@ fn a_key_rests_whose_target_keeps_calls_until_their_deadline(stage: Stage) {
     drop(relay);
 }
 
-fn the_webhook_plugin_asks_for_rest_where_its_target_does_and_leaves_failures_to_the_host(stage: Stage) {
+#[test]
+fn the_webhook_plugin_asks_for_rest_where_its_target_does_and_leaves_failures_to_the_host() {
+    let stage = Stage::any();
     let receiver = Receiver::start();
     receiver.answer(|request| Answer::status(if request.path == "/busy" { 429 } else { NO_RESPONSE }));
     let manifest = format!(

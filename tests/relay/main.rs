@@ -1,22 +1,20 @@
-//! Tests of the real binary, on every database.
+//! Delivery and commands end to end, with the real binary. Nothing here needs a broker client or another language.
+//!
+//! The store's suite compares the databases, so most tests here use [`Stage::any`](outboxd_test_support::stage::Stage::any),
+//! and one or two for each feature run on all three.
 
-mod admin_page;
-mod aws;
 mod bad_input;
 mod batches;
 mod binary;
 mod canary;
 mod cli;
-mod clickhouse;
 mod clock;
-mod credentials;
 mod deliver;
 mod demo;
 mod docs;
 mod doctor;
 mod edges;
 mod endpoints;
-mod engine;
 mod error_sources;
 mod failures;
 mod fairness;
@@ -24,44 +22,48 @@ mod first_minutes;
 mod fleet;
 mod follow_ups;
 mod health;
-mod idempotency_page;
 mod json;
 mod keys;
-mod languages;
 mod layering;
 mod limits;
-mod nginx;
 mod night;
 mod on_call;
 mod operations;
 mod outbox_commands;
 mod outcomes;
 mod oversize;
-mod page;
 mod plugin_folder;
 mod plugin_list;
 mod promises;
 mod publish_mysql;
-mod publish_page;
 mod readme;
-mod ready;
 mod redaction;
-mod redis;
 mod replay;
 mod schedules;
-mod sdk_batches;
 mod service;
-mod signatures;
 mod simulated_responses;
 mod source_plugins;
-mod stage;
 mod story;
 mod swaps;
 mod templates;
 mod tenants;
-#[cfg(feature = "otel")]
-mod traces;
 mod waits;
 mod wake;
 mod webhook;
 mod where_it_runs;
+
+/// Makes a test of each behavior on each database.
+macro_rules! on_every_database {
+    ($($behavior:ident,)*) => {
+        mod sqlite {
+            $(#[test] fn $behavior() { super::$behavior(outboxd_test_support::stage::Stage::sqlite()); })*
+        }
+        mod mysql {
+            $(#[test] fn $behavior() { super::$behavior(outboxd_test_support::stage::Stage::mysql()); })*
+        }
+        mod postgres {
+            $(#[test] fn $behavior() { super::$behavior(outboxd_test_support::stage::Stage::postgres()); })*
+        }
+    };
+}
+use on_every_database;

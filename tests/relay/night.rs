@@ -10,10 +10,10 @@ use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::wait_for;
 use serde_json::Value;
 
-use crate::health::{get, wait_until};
 use crate::operations::{UNIT, run};
 use crate::service::wait_until_told;
-use crate::stage::{PATIENCE, RelayProcess, Stage};
+use outboxd_test_support::http::{get, wait_until};
+use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 
 /// Reads the value of `key` in the systemd unit.
 fn unit(key: &str) -> &'static str {
@@ -52,7 +52,7 @@ impl<'a> Service<'a> {
         let exec = exec.replace("/etc/outboxd/outboxd.toml", self.stage.config().to_str().expect("text"));
         let mut command = Command::new("env");
         command.args(exec.split(' ')).current_dir(self.stage.path()).env_remove("DATABASE_URL");
-        command.env("OUTBOXD_CACHE", crate::stage::cache()).env("OUTBOXD_ADMIN", &self.address);
+        command.env("OUTBOXD_CACHE", outboxd_test_support::stage::cache()).env("OUTBOXD_ADMIN", &self.address);
         command.env("NOTIFY_SOCKET", &self.socket);
         self.process = Some(self.stage.spawn(command));
         wait_until_told(&self.told, "READY=1");
@@ -74,6 +74,7 @@ impl<'a> Service<'a> {
 
     /// Path of the running program.
     fn binary(&self) -> PathBuf {
+        outboxd_test_support::tools::linux_only();
         let pid = self.process.as_ref().expect("it runs").pid();
         std::fs::read_link(format!("/proc/{pid}/exe")).expect("it runs")
     }

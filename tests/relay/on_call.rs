@@ -4,42 +4,17 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 use outboxd_test_support::guests;
+use outboxd_test_support::incidents::{a_moved_target, fixed_plugin, write_hook};
 use outboxd_test_support::receiver::{Answer, Receiver};
 use serde_json::{Value, json};
 
-use crate::stage::{Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::stage::Stage;
 
 const LOOPBACK: &str = "[grants]\nhosts = [\"http://127.0.0.1:*\"]\n";
 
 on_every_database! {
     a_lost_order_is_found_grouped_tried_and_redriven,
-    a_trial_goes_on_from_the_checkpoint_and_writes_nothing,
-}
-
-fn write_hook(stage: &Stage, folder: &str, url: &str) -> String {
-    let folder = stage.plugins().join(folder);
-    let manifest =
-        format!("component = \"builtin:webhook\"\ntopics = [\"orders\"]\n{LOOPBACK}[settings]\nurl = {url:?}\n");
-    std::fs::create_dir_all(&folder)
-        .and_then(|()| std::fs::write(folder.join("hook.toml"), manifest))
-        .expect("written");
-    folder.join("hook.toml").display().to_string()
-}
-
-/// Lets three orders die, since their target has moved from `/old` to `/new`.
-pub fn a_moved_target(stage: &Stage, target: &Receiver) -> Vec<String> {
-    target
-        .answer(|request| if request.path == "/new" { Answer::status(200) } else { Answer::status(410).body("moved") });
-    write_hook(stage, "", &target.url("/old?token=canary"));
-    let ids =
-        stage.publish_lines("orders", &[1041, 1042, 1043].map(|n| json!({ "order": format!("No-{n}") }).to_string()));
-    stage.outboxd(&["run", "--once"]).ok();
-    ids
-}
-
-/// Writes the candidate that knows the new address, and answers its file.
-pub fn fixed_plugin(stage: &Stage, target: &Receiver) -> String {
-    write_hook(stage, "candidates", &target.url("/new"))
 }
 
 fn json_of(stage: &Stage, args: &[&str]) -> Value {
@@ -87,7 +62,9 @@ fn a_lost_order_is_found_grouped_tried_and_redriven(stage: Stage) {
     );
 }
 
-fn a_trial_goes_on_from_the_checkpoint_and_writes_nothing(stage: Stage) {
+#[test]
+fn a_trial_goes_on_from_the_checkpoint_and_writes_nothing() {
+    let stage = Stage::any();
     let target = Receiver::start();
     target.script([Answer::status(200), Answer::status(500)]);
     stage.install(
@@ -115,24 +92,6 @@ fn a_trial_goes_on_from_the_checkpoint_and_writes_nothing(stage: Stage) {
     assert_eq!(json_of(&stage, &["ls"]), before);
     let has_checkpoint = |id: &str| stage.outboxd(&["messages", "record", id]).ok().contains("charged");
     assert!(has_checkpoint(&halfway) && !has_checkpoint(&fresh));
-}
-
-#[test]
-fn a_trial_does_not_connect_to_a_broker() {
-    let (stage, broker) = (Stage::sqlite(), std::net::TcpListener::bind("127.0.0.1:0").expect("a port"));
-    stage.configure(&format!(
-        "[brokers]\nevents = {{ url = \"nats://{}\" }}",
-        broker.local_addr().expect("its address")
-    ));
-    let manifest =
-        "component = \"builtin:broker\"\n[grants.brokers]\nevents = [\"orders\"]\n[settings]\nbroker = \"events\"";
-    std::fs::write(stage.plugins().join("orders.toml"), manifest).expect("written");
-
-    let tried = json_of(&stage, &["plugin", "try", "plugins/orders.toml", &stage.publish("orders", "{}")]);
-
-    assert_eq!(tried[0]["sends"], json!(["events orders -> confirmed (assumed)"]), "{tried}");
-    broker.set_nonblocking(true).expect("a socket");
-    assert!(broker.accept().is_err());
 }
 
 #[test]
@@ -171,8 +130,9 @@ fn a_recorded_message_hides_its_person_and_fails_until_the_plugin_is_fixed() {
 
 /// Runs a command on a terminal of 80 columns, at which a person types `typed`.
 fn at_a_terminal(stage: &Stage, args: &str, typed: &str) -> String {
+    outboxd_test_support::tools::linux_only();
     let line = format!("stty cols 80; '{}' {args}", env!("CARGO_BIN_EXE_outboxd"));
-    let mut script = Command::new("script");
+    let mut script = Command::new(outboxd_test_support::tools::program("script", "bsdutils"));
     script.args(["--quiet", "--command", &line, "/dev/null"]).current_dir(stage.path()).env_remove("DATABASE_URL");
     let mut child =
         script.env("SHELL", "/bin/sh").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("script runs");

@@ -5,8 +5,9 @@ use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::wait_for;
 use serde_json::{Value, json};
 
-use crate::page::{database_name, execute};
-use crate::stage::{PATIENCE, Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::sql::{database_name, execute};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 on_every_database! {
     a_query_finds_outboxes_and_bad_rows_are_skipped,
@@ -116,7 +117,7 @@ fn schemas_keep_their_case_and_one_that_fails_stops_no_other() {
     }
     assert_eq!(column(&stage, &["ls"], "outbox"), json!(["t/z-1", "t/c2", "t/C2"]));
     let columns = "select count(*) from information_schema.columns where table_schema = 'legacy'";
-    assert_eq!(crate::page::number(&stage.database, columns), 3);
+    assert_eq!(outboxd_test_support::sql::number(&stage.database, columns), 3);
 }
 
 #[test]
@@ -229,15 +230,19 @@ fn a_relay_keeps_its_outboxes_while_discovery_fails_and_shows_why() {
     );
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     let address = relay.admin();
-    let shows = |text: &str| wait_for(PATIENCE, || crate::health::get(&address, "/api/outboxes").contains(text));
+    let shows =
+        |text: &str| wait_for(PATIENCE, || outboxd_test_support::http::get(&address, "/api/outboxes").contains(text));
     assert!(shows(r#""error":null"#));
 
     for (statement, why) in [("delete from tenants", "no rows"), ("drop table tenants", "no such table")] {
         execute(&stage.database, statement);
         assert!(shows(why), "{}", relay.log());
         let id = stage.outboxd(&["publish", "verbs", "--outbox", "t/acme", "--payload", r#"{"do": "succeed"}"#]).ok();
-        assert!(wait_for(PATIENCE, || crate::health::get(&address, &format!("/api/messages/{}", id.trim()))
-            .contains(r#""state":"delivered""#)));
+        assert!(wait_for(PATIENCE, || outboxd_test_support::http::get(
+            &address,
+            &format!("/api/messages/{}", id.trim())
+        )
+        .contains(r#""state":"delivered""#)));
     }
 
     assert_eq!(relay.log().matches("the last list stays in use").count(), 2, "{}", relay.log());

@@ -3,21 +3,11 @@
 use outboxd_test_support::receiver::{Answer, Receiver};
 use serde_json::Value;
 
-use crate::stage::{Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::stage::Stage;
 
 on_every_database! {
-    success_is_delivered,
     a_retry_is_tried_again_until_its_attempts_are_spent,
-    a_retry_that_asks_for_a_delay_waits_and_then_succeeds,
-    a_cancel_is_dead_at_once,
-    a_panic_on_a_version_that_has_worked_is_retried_and_its_message_is_kept,
-    a_trap_ends_dead_with_reason_trap,
-    an_endless_loop_ends_with_reason_cpu,
-    a_call_that_never_ends_ends_with_reason_deadline,
-    too_much_memory_ends_with_reason_memory,
-    a_request_to_a_host_that_is_not_granted_is_refused,
-    a_message_past_its_expiry_is_dead_and_never_delivered,
-    what_the_target_answered_stands_in_the_history,
 }
 
 const LIMITS: &str = "cpu = \"1s\"\ndeadline = \"15s\"\nmemory = \"16MiB\"";
@@ -42,7 +32,9 @@ fn results(message: &Value) -> Vec<&str> {
     history.iter().map(|entry| entry["result"].as_str().expect("a result")).collect()
 }
 
-fn success_is_delivered(stage: Stage) {
+#[test]
+fn success_is_delivered() {
+    let stage = Stage::any();
     let message = end_of(&stage, r#"{"do":"succeed"}"#, "delivered");
 
     assert_eq!(message["attempts"], 1);
@@ -59,7 +51,9 @@ fn a_retry_is_tried_again_until_its_attempts_are_spent(stage: Stage) {
     assert_eq!(results(&message), ["retry", "retry", "dead"]);
 }
 
-fn a_retry_that_asks_for_a_delay_waits_and_then_succeeds(stage: Stage) {
+#[test]
+fn a_retry_that_asks_for_a_delay_waits_and_then_succeeds() {
+    let stage = Stage::any();
     let message = end_of(&stage, r#"{"do":"fail-first","times":1,"ms":150}"#, "delivered");
 
     assert_eq!(results(&message), ["retry", "delivered"]);
@@ -67,7 +61,9 @@ fn a_retry_that_asks_for_a_delay_waits_and_then_succeeds(stage: Stage) {
     assert!(at(1) - at(0) >= 150, "{message:#}");
 }
 
-fn a_cancel_is_dead_at_once(stage: Stage) {
+#[test]
+fn a_cancel_is_dead_at_once() {
+    let stage = Stage::any();
     let message = end_of(&stage, r#"{"do":"cancel","reason":"the order is void"}"#, "dead");
 
     assert_eq!(message["attempts"], 1);
@@ -75,7 +71,9 @@ fn a_cancel_is_dead_at_once(stage: Stage) {
     assert_eq!(message["last_error"], "the order is void");
 }
 
-fn a_panic_on_a_version_that_has_worked_is_retried_and_its_message_is_kept(stage: Stage) {
+#[test]
+fn a_panic_on_a_version_that_has_worked_is_retried_and_its_message_is_kept() {
+    let stage = Stage::any();
     let message = end_of(&stage, r#"{"do":"panic","reason":"left is not right"}"#, "dead");
 
     assert_eq!(message["attempts"], 3);
@@ -84,32 +82,44 @@ fn a_panic_on_a_version_that_has_worked_is_retried_and_its_message_is_kept(stage
     assert!(error.contains("left is not right"), "{error}");
 }
 
-fn a_trap_ends_dead_with_reason_trap(stage: Stage) {
+#[test]
+fn a_trap_ends_dead_with_reason_trap() {
+    let stage = Stage::any();
     assert_eq!(end_of(&stage, r#"{"do":"trap"}"#, "dead")["reason"], "trap");
 }
 
-fn an_endless_loop_ends_with_reason_cpu(stage: Stage) {
+#[test]
+fn an_endless_loop_ends_with_reason_cpu() {
+    let stage = Stage::any();
     assert_eq!(end_within("cpu = \"300ms\"", &stage, r#"{"do":"spin"}"#, "dead")["reason"], "cpu");
 }
 
-fn a_call_that_never_ends_ends_with_reason_deadline(stage: Stage) {
+#[test]
+fn a_call_that_never_ends_ends_with_reason_deadline() {
+    let stage = Stage::any();
     let message = end_within("deadline = \"1s\"", &stage, r#"{"do":"sleep","ms":600000}"#, "dead");
 
     assert_eq!(message["reason"], "deadline");
 }
 
-fn too_much_memory_ends_with_reason_memory(stage: Stage) {
+#[test]
+fn too_much_memory_ends_with_reason_memory() {
+    let stage = Stage::any();
     assert_eq!(end_of(&stage, r#"{"do":"hoard"}"#, "dead")["reason"], "memory");
 }
 
-fn a_request_to_a_host_that_is_not_granted_is_refused(stage: Stage) {
+#[test]
+fn a_request_to_a_host_that_is_not_granted_is_refused() {
+    let stage = Stage::any();
     let message = end_of(&stage, r#"{"do":"echo-http","url":"https://example.com/"}"#, "dead");
 
     let error = message["last_error"].as_str().expect("an error");
     assert!(error.contains("example.com") && error.to_lowercase().contains("denied"), "{error}");
 }
 
-fn a_message_past_its_expiry_is_dead_and_never_delivered(stage: Stage) {
+#[test]
+fn a_message_past_its_expiry_is_dead_and_never_delivered() {
+    let stage = Stage::any();
     stage.install_verbs(LIMITS);
     let args = ["publish", "verbs", "--payload", r#"{"do":"succeed"}"#, "--delay", "300ms", "--expires", "1ms"];
     let id = stage.outboxd(&args).ok().trim().to_owned();
@@ -120,7 +130,9 @@ fn a_message_past_its_expiry_is_dead_and_never_delivered(stage: Stage) {
     assert_eq!(message["reason"], "expired");
 }
 
-fn what_the_target_answered_stands_in_the_history(stage: Stage) {
+#[test]
+fn what_the_target_answered_stands_in_the_history() {
+    let stage = Stage::any();
     let receiver = Receiver::start();
     receiver.script([Answer::status(503).body("come back later")]);
 

@@ -6,14 +6,9 @@ use std::process::Command;
 use outboxd_client::{NewMessage, PublishError};
 use outboxd_test_support::guests;
 
-use crate::stage::{Stage, on_every_database};
+use outboxd_test_support::stage::Stage;
 
 const MEMORY_KIB_MAX: u64 = 256 << 10;
-
-on_every_database! {
-    a_message_with_huge_headers_dies_alone_and_passes_with_a_higher_payload_max,
-    a_huge_topic_or_key_is_refused_at_publish,
-}
 
 #[tokio::main(flavor = "current_thread")]
 async fn publish(stage: &Stage, message: NewMessage) -> Result<String, PublishError> {
@@ -21,7 +16,9 @@ async fn publish(stage: &Stage, message: NewMessage) -> Result<String, PublishEr
     Ok(published[0].id.to_string())
 }
 
-fn a_message_with_huge_headers_dies_alone_and_passes_with_a_higher_payload_max(stage: Stage) {
+#[test]
+fn a_message_with_huge_headers_dies_alone_and_passes_with_a_higher_payload_max() {
+    let stage = Stage::any();
     stage.install("plain", &guests::guest("verbs"), "");
     stage.install("ordered", &guests::guest("verbs"), "ordered = true");
     let with_headers = |bytes: usize| {
@@ -41,7 +38,9 @@ fn a_message_with_huge_headers_dies_alone_and_passes_with_a_higher_payload_max(s
     huge.iter().for_each(|id| assert_eq!(stage.wait_until(id, "delivered")["attempts"], 1));
 }
 
-fn a_huge_topic_or_key_is_refused_at_publish(stage: Stage) {
+#[test]
+fn a_huge_topic_or_key_is_refused_at_publish() {
+    let stage = Stage::any();
     let huge = "x".repeat(2 << 20);
 
     for message in [NewMessage::from_json(&huge, "{}"), NewMessage::from_json("orders", "{}").key(&huge)] {
@@ -87,6 +86,7 @@ fn a_command_refuses_a_huge_file_and_an_endless_stream_in_one_line() {
 
 #[test]
 fn a_relay_refuses_huge_files_of_plugins_and_stays_small() {
+    outboxd_test_support::tools::linux_only();
     let stage = Stage::sqlite();
     stage.install_verbs("");
     for name in ["a", "b", "c"] {

@@ -2,11 +2,12 @@
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
-use outboxd_test_support::{guests, skip, wait_for};
+use outboxd_test_support::{guests, wait_for};
 
-use crate::stage::{PATIENCE, RelayProcess, Stage};
+use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
+use outboxd_test_support::tools::unshare;
 
 fn allow(path: &Path, mode: u32) {
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).expect("permissions are set");
@@ -15,8 +16,8 @@ fn allow(path: &Path, mode: u32) {
 /// Starts a relay without root's right to read everything, and without inotify.
 fn relay_without_rights_or_watches(stage: &Stage) -> RelayProcess {
     let outboxd = stage.command(&["run"]);
-    let mut shell = Command::new("unshare");
-    shell.args(["--user", "--map-root-user", "sh", "-c"]);
+    let mut shell = unshare(&["--user", "--map-root-user"]);
+    shell.args(["sh", "-c"]);
     shell.arg("echo 0 >/proc/sys/user/max_inotify_instances && exec setpriv --bounding-set=-all \"$@\"");
     shell.arg("sh").arg(outboxd.get_program()).args(outboxd.get_args()).stdin(Stdio::null());
     shell.envs(outboxd.get_envs().filter_map(|(name, value)| Some((name, value?)))).current_dir(stage.path());
@@ -25,10 +26,6 @@ fn relay_without_rights_or_watches(stage: &Stage) -> RelayProcess {
 
 #[test]
 fn a_folder_that_cannot_be_watched_or_read_is_looked_at_by_time_and_what_serves_goes_on() {
-    let namespaces = Command::new("unshare").args(["--user", "--map-root-user", "true"]).stderr(Stdio::null()).status();
-    if !namespaces.is_ok_and(|status| status.success()) {
-        return skip("no user namespace can be made here");
-    }
     let stage = Stage::sqlite();
     let relay = relay_without_rights_or_watches(&stage);
     relay.wait_for_log("cannot be watched");

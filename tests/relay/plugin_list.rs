@@ -3,7 +3,7 @@
 use outboxd_test_support::{guests, wait_for};
 use serde_json::{Value, json};
 
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 #[test]
 fn a_list_shows_name_digest_topics_grants_state_age_calls_and_faults_of_every_plugin() {

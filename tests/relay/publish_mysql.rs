@@ -5,7 +5,7 @@ use outboxd_test_support::mysql::TestMySql;
 use sqlx::{MySql, MySqlPool, Transaction};
 use uuid::Uuid;
 
-use crate::stage::Stage;
+use outboxd_test_support::stage::Stage;
 
 type Open = Transaction<'static, MySql>;
 

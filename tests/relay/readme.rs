@@ -2,28 +2,15 @@
 
 use sqlx::Connection as _;
 
-use crate::stage::Stage;
+use outboxd_test_support::docs::blocks;
+use outboxd_test_support::stage::Stage;
 
 const README: &str = include_str!("../../README.md");
-
-/// Finds the fenced blocks in `language`.
-fn blocks(language: &str) -> Vec<&'static str> {
-    let fence = format!("```{language}\n");
-    let mut found = Vec::new();
-    let mut rest = README;
-    while let Some(start) = rest.find(&fence) {
-        rest = &rest[start + fence.len()..];
-        let end = rest.find("```").expect("the block ends");
-        found.push(&rest[..end]);
-        rest = &rest[end..];
-    }
-    found
-}
 
 /// `first_minutes.rs` runs these lines and reads what they print.
 #[test]
 fn the_first_screen_has_the_first_minutes() {
-    let first = blocks("sh").into_iter().find(|block| block.starts_with("outboxd")).expect("the first message");
+    let first = blocks(README, "sh").into_iter().find(|block| block.starts_with("outboxd")).expect("the first message");
 
     let commands: Vec<&str> = first.lines().map(|line| line.split('#').next().unwrap_or_default().trim()).collect();
     let publish = r#"outboxd publish greet --payload '{"name": "world"}'"#;
@@ -33,9 +20,9 @@ fn the_first_screen_has_the_first_minutes() {
 #[test]
 fn the_two_commands_are_there() {
     let scripts: Vec<&str> =
-        blocks("sh").into_iter().map(str::trim).filter(|block| block.starts_with("tests/")).collect();
+        blocks(README, "sh").into_iter().map(str::trim).filter(|block| block.starts_with("tests/")).collect();
 
-    assert_eq!(scripts, ["tests/demo", "tests/all"]);
+    assert_eq!(scripts, ["tests/demo", "tests/core"]);
     for script in scripts {
         use std::os::unix::fs::PermissionsExt as _;
         let path = outboxd_test_support::repository().join(script);
@@ -48,7 +35,7 @@ fn the_two_commands_are_there() {
 fn the_sql_publishes_with_the_order_and_refuses_without_it() {
     let stage = Stage::postgres();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    let [sql] = blocks("sql")[..] else { panic!("one block of SQL") };
+    let [sql] = blocks(README, "sql")[..] else { panic!("one block of SQL") };
 
     runtime.block_on(async {
         let mut connection = sqlx::PgConnection::connect(&stage.database).await.expect("connects");

@@ -8,8 +8,8 @@ use outboxd_test_support::{guests, wait_for};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use crate::health::get;
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::http::get;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 /// Random words of 8 characters, which the test searches for, joined by characters that get escaped.
 const SECRET: &str = "[a-z]{3}[0-9][A-Z]{4}([/+=&\"<][a-z]{3}[0-9][A-Z]{4}){2}";
@@ -83,7 +83,7 @@ fn assert_nothing_leaks(secrets: &[String], tokens: &[String], paddings: &[usize
     }
     stage.configure(
         "[secrets]\nSENT = { file = 'SENT' }\nUNUSED = { file = 'UNUSED' }\nHOOK = { file = 'HOOK' }\n\
-         [brokers]\nevents = { url = 'redis://127.0.0.1:1', password = { file = 'BROKER' } }",
+         [brokers]\nevents = { url = 'smtp://shop@127.0.0.1:1', password = { file = 'BROKER' } }",
     );
     let known = secrets[1..].join(" ");
     target.answer(move |request| echo(request, &known));
@@ -243,13 +243,13 @@ fn a_message_cannot_forge_a_log_line_or_control_a_terminal() {
     };
 
     for format in ["text", "json"] {
-        crate::page::execute(&stage.database, &["log", "cancel", "panic"].map(insert).concat());
+        outboxd_test_support::sql::execute(&stage.database, &["log", "cancel", "panic"].map(insert).concat());
         let relay = stage.start(&["--admin", "127.0.0.1:0"], &[("OUTBOXD_LOG_FORMAT", format)]);
         let admin = relay.admin();
         let is_done = |message: &Value| matches!(message["state"].as_str(), Some("dead" | "delivered"));
         let all = || body_of(&get(&admin, "/api/messages")).as_array().expect("a list").clone();
         assert!(wait_for(PATIENCE, || all().iter().all(is_done)), "{}", relay.log());
-        crate::health::wait_until(&admin, "/metrics", "outboxd_settled_total");
+        outboxd_test_support::http::wait_until(&admin, "/metrics", "outboxd_settled_total");
 
         let id = all()[0]["id"].as_str().expect("an id").to_owned();
         let mut shown = vec![relay.log()];

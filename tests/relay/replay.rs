@@ -3,14 +3,13 @@
 use outboxd_test_support::receiver::{Answer, Receiver};
 use serde_json::Value;
 
-use crate::stage::{Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::stage::Stage;
 
 const ORDERS: &str = "subscribe = [\"orders.*\"]";
 
 on_every_database! {
     a_replayed_message_arrives_again_with_its_id_and_its_bytes,
-    a_new_subscriber_catches_up_in_order_and_the_others_get_nothing,
-    an_endpoint_gets_what_it_missed_and_nothing_of_another_tenant,
 }
 
 /// Installs a webhook. Without a URL, it delivers to endpoints.
@@ -58,7 +57,9 @@ fn a_replayed_message_arrives_again_with_its_id_and_its_bytes(stage: Stage) {
     assert!(entry["action"] == "replay" && entry["what"] == *id && entry["changed"] == 1, "{entry}");
 }
 
-fn a_new_subscriber_catches_up_in_order_and_the_others_get_nothing(stage: Stage) {
+#[test]
+fn a_new_subscriber_catches_up_in_order_and_the_others_get_nothing() {
+    let stage = Stage::any();
     let receiver = Receiver::start();
     install(&stage, "lake", ORDERS, Some(receiver.url("/lake")));
     let numbers: Vec<String> = (0..12).map(|number| number.to_string()).collect();
@@ -80,7 +81,9 @@ fn a_new_subscriber_catches_up_in_order_and_the_others_get_nothing(stage: Stage)
     assert_eq!(stage.show(&ids[0])["copies"].as_array().unwrap().len(), 2);
 }
 
-fn an_endpoint_gets_what_it_missed_and_nothing_of_another_tenant(stage: Stage) {
+#[test]
+fn an_endpoint_gets_what_it_missed_and_nothing_of_another_tenant() {
+    let stage = Stage::any();
     let receiver = Receiver::start();
     receiver.answer(|sent| Answer::status(if sent.path == "/gone" { 410 } else { 200 }));
     install(&stage, "hooks", ORDERS, None);
@@ -130,7 +133,10 @@ fn the_admin_ui_of_a_relay_knows_its_subscribers_and_tenants() {
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
 
     for (name, value) in [("subscriber", "crm"), ("endpoint", &*endpoint)] {
-        let page = crate::health::get(&relay.admin(), &format!("/confirm/replay?{name}={value}&id={}", id.trim()));
+        let page = outboxd_test_support::http::get(
+            &relay.admin(),
+            &format!("/confirm/replay?{name}={value}&id={}", id.trim()),
+        );
         assert!(page.contains(&format!("Replay 1 message to {name}")), "{page}");
     }
 }

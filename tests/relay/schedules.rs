@@ -6,15 +6,16 @@ use outboxd_test_support::receiver::Receiver;
 use outboxd_test_support::wait_for;
 use serde_json::{Value, json};
 
-use crate::health::{get, wait_until};
-use crate::page::{block, execute};
-use crate::stage::{PATIENCE, Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::docs::block;
+use outboxd_test_support::http::{get, wait_until};
+use outboxd_test_support::sql::execute;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const GUIDE: &str = include_str!("../../docs/guides/schedules.md");
 const ONE_WEEK_EARLIER: &str = "update outbox_schedules set since_ms = since_ms - 604800000";
 
 on_every_database! {
-    relays_that_are_killed_publish_no_tick_twice_although_its_message_is_deleted,
     after_a_week_of_downtime_one_report_runs,
 }
 
@@ -32,7 +33,9 @@ fn messages(stage: &Stage) -> Vec<Value> {
     listed.iter().map(|message| stage.show(message["id"].as_str().unwrap())).collect()
 }
 
-fn relays_that_are_killed_publish_no_tick_twice_although_its_message_is_deleted(stage: Stage) {
+#[test]
+fn relays_that_are_killed_publish_no_tick_twice_although_its_message_is_deleted() {
+    let stage = Stage::any();
     let receiver = Receiver::start();
     stage.configure("[retention]\ndelivered = \"0s\"");
     write_manifest(

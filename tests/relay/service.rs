@@ -2,9 +2,10 @@
 
 use std::os::unix::net::UnixDatagram;
 
+use outboxd_test_support::process::SIGHUP;
 use outboxd_test_support::wait_for;
 
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 /// Reads the next message to a socket like systemd's. Answers nothing if none comes.
 fn told(socket: &UnixDatagram) -> Option<String> {
@@ -38,7 +39,7 @@ fn systemd_is_told_ready_alive_reloading_and_stopping() {
     wait_until_told(&socket, "READY=1");
     wait_until_told(&socket, "WATCHDOG=1");
     wait_until_told(&socket, "WATCHDOG=1");
-    relay.signal("-HUP");
+    relay.signal(SIGHUP);
     wait_until_told(&socket, "RELOADING=1\nMONOTONIC_USEC=");
     wait_until_told(&socket, "READY=1");
     let (status, _) = relay.terminate();
@@ -58,7 +59,7 @@ fn a_hangup_finds_new_plugins_and_names_what_needs_a_restart() {
     let text = std::fs::read_to_string(stage.config()).expect("the configuration");
     std::fs::write(stage.config(), text.replace("grace = \"10s\"", "grace = \"9s\"")).expect("written");
 
-    relay.signal("-HUP");
+    relay.signal(SIGHUP);
 
     relay.wait_for_log("a restart is needed for relay.grace");
     stage.wait_until(&id, "delivered");
@@ -72,7 +73,7 @@ fn a_hangup_with_a_wrong_file_changes_nothing_and_says_so_in_one_line() {
     relay.wait_for_log("delivering from");
     stage.configure("[retention]\ndelivered = \"soon\"\nded = \"1d\"");
 
-    relay.signal("-HUP");
+    relay.signal(SIGHUP);
 
     relay.wait_for_log("the configuration is wrong and the old one stays");
     let log = relay.log();
@@ -104,7 +105,7 @@ fn a_hangup_takes_a_rotated_secret() {
 
     let old = delivered(1);
     std::fs::write(&secret, "whsec_dHdv").expect("written");
-    relay.signal("-HUP");
+    relay.signal(SIGHUP);
     relay.wait_for_log("secrets, admin_token and retention were reloaded");
     let new = delivered(2);
 
@@ -132,7 +133,7 @@ fn a_hangup_takes_a_rotated_admin_token() {
     std::fs::write(&other, "the new one").expect("written");
     std::fs::write(stage.config(), format!("admin_token = {{ file = {other:?} }}\n{rest}")).expect("written");
     list().fails(1);
-    relay.signal("-HUP");
+    relay.signal(SIGHUP);
     relay.wait_for_log("secrets, admin_token and retention were reloaded");
 
     list().ok();

@@ -1,24 +1,13 @@
 //! `plugin try` and `messages record` confirm a handler that reads its response, and plugin commands deny what a relay does.
 
 use outboxd_test_support::guests;
-use outboxd_test_support::receiver::{Answer, Receiver};
+use outboxd_test_support::incidents::a_delivered_and_a_dead_charge;
+use outboxd_test_support::receiver::Receiver;
 use serde_json::{Value, json};
 
-use crate::stage::Stage;
+use outboxd_test_support::stage::Stage;
 
 const PLUGIN: &str = "plugins/verbs.wasm";
-
-/// Delivers one charge with the response `body`, and lets a second one die of a 500. Returns both IDs.
-pub fn a_delivered_and_a_dead_charge(stage: &Stage, target: &Receiver, body: &str) -> [String; 2] {
-    stage.install_verbs("");
-    let payload = json!({ "do": "charge", "url": target.url("/charges") }).to_string();
-    target.script([Answer::status(201).body(body.to_owned()), Answer::status(500)]);
-    std::array::from_fn(|_| {
-        let id = stage.publish("verbs", &payload);
-        stage.outboxd(&["run", "--once"]).ok();
-        id
-    })
-}
 
 #[test]
 fn a_dry_run_offers_the_response_of_a_delivered_message_and_accepts_any_other() {

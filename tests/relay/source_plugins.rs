@@ -7,7 +7,7 @@ use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::wait_for;
 use serde_json::{Value, json};
 
-use crate::stage::{PATIENCE, RelayProcess, Stage, cache};
+use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage, cache};
 
 /// A handler that logs `text`.
 fn logs(text: &str) -> String {

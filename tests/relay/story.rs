@@ -1,32 +1,10 @@
 //! `messages show` tells a message's whole story: redrives, due time, checkpoint, plugin and related messages.
 
-use outboxd_test_support::guests;
-use outboxd_test_support::receiver::{Answer, Receiver};
+use outboxd_test_support::incidents::a_chain_of_plugins;
+use outboxd_test_support::receiver::Receiver;
 use serde_json::{Value, json};
 
-use crate::stage::{Stage, on_every_database};
-
-on_every_database! {
-    a_message_shows_its_checkpoint_redrive_and_follow_up,
-    a_delayed_message_is_scheduled_and_shows_its_due_time,
-}
-
-/// Installs `verbs`, whose follow-ups of topic `next` go to the subscribers `crm` and `lake`. The target fails the second
-/// step of the first message once, and rejects everything for `crm`.
-pub fn a_chain_of_plugins(stage: &Stage, target: &Receiver) -> String {
-    const LOOPBACK: &str = "[grants]\nhosts = [\"http://127.0.0.1:*\"]\n";
-    target.script([Answer::status(200), Answer::status(500)]);
-    target.answer(|request| Answer::status(if request.path == "/crm" { 410 } else { 200 }));
-    let manifest = format!("{LOOPBACK}publish = [\"next\"]\n[retry]\nmax_attempts = 1");
-    stage.install("verbs", &guests::guest("verbs"), &manifest);
-    for name in ["crm", "lake"] {
-        let url = target.url(&format!("/{name}"));
-        let manifest =
-            format!("component = \"builtin:webhook\"\nsubscribe = [\"next\"]\n{LOOPBACK}[settings]\nurl = {url:?}");
-        std::fs::write(stage.plugins().join(format!("{name}.toml")), manifest).expect("written");
-    }
-    stage.publish("verbs", &format!(r#"{{"do":"steps","url":{:?},"total":25000000000000000001}}"#, target.url("")))
-}
+use outboxd_test_support::stage::Stage;
 
 fn text(stage: &Stage, id: &Value) -> String {
     stage.outboxd(&["messages", "show", id.as_str().expect("an ID")]).ok()
@@ -43,7 +21,9 @@ fn states(messages: &Value) -> Vec<String> {
     states
 }
 
-fn a_message_shows_its_checkpoint_redrive_and_follow_up(stage: Stage) {
+#[test]
+fn a_message_shows_its_checkpoint_redrive_and_follow_up() {
+    let stage = Stage::any();
     let target = Receiver::start();
     let id = a_chain_of_plugins(&stage, &target);
     stage.outboxd(&["run", "--once"]).ok();
@@ -72,7 +52,9 @@ fn a_message_shows_its_checkpoint_redrive_and_follow_up(stage: Stage) {
     assert_eq!(format!("{}/next", copy["plugin"].as_str().expect("a name")), copy["topic"]);
 }
 
-fn a_delayed_message_is_scheduled_and_shows_its_due_time(stage: Stage) {
+#[test]
+fn a_delayed_message_is_scheduled_and_shows_its_due_time() {
+    let stage = Stage::any();
     stage.publish("orders", "{}");
     let id = stage.outboxd(&["publish", "orders", "--payload", "{}", "--delay", "30d"]).ok();
 

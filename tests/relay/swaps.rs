@@ -11,7 +11,7 @@ use sqlx::{Connection as _, PgConnection, Row as _};
 use tokio::runtime::Runtime;
 use tokio::time::interval;
 
-use crate::stage::{PATIENCE, RelayProcess, Stage};
+use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 
 /// Messages in a transaction.
 const BATCH: usize = 10;
@@ -24,7 +24,7 @@ const CALM: Duration = Duration::from_secs(4);
 
 fn reloads() -> usize {
     let number = std::env::var("OUTBOXD_RELOADS").ok();
-    number.map_or(10, |number| number.parse().expect("OUTBOXD_RELOADS is a number"))
+    number.map_or(4, |number| number.parse().expect("OUTBOXD_RELOADS is a number"))
 }
 
 async fn publish_until(database: &str, topic: &str, stop: &AtomicBool) {

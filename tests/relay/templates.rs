@@ -8,7 +8,7 @@ use outboxd_test_support::guests;
 use outboxd_test_support::receiver::{Answer, Receiver};
 use serde_json::{Value, json};
 
-use crate::stage::{Finished, Stage};
+use outboxd_test_support::stage::{Finished, Stage};
 
 /// Runs a project's build script. The path has only `programs` and the tools of every system.
 fn build_with(stage: &Stage, programs: &[(&str, &str)]) -> String {

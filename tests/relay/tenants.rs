@@ -3,7 +3,7 @@
 use outboxd_test_support::guests;
 use outboxd_test_support::receiver::Receiver;
 
-use crate::stage::Stage;
+use outboxd_test_support::stage::Stage;
 
 #[test]
 fn messages_to_a_refused_endpoint_hold_up_no_others() {

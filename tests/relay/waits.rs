@@ -3,7 +3,7 @@
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::{guests, wait_for};
 
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 /// Delivers to a target that always gives the same answer, and measures the first wait. The schedule's is an hour
 /// without jitter.

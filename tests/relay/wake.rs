@@ -3,7 +3,8 @@
 use outboxd_test_support::receiver::Receiver;
 use outboxd_test_support::wait_for;
 
-use crate::stage::{PATIENCE, Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 on_every_database! {
     a_publish_wakes_an_idle_relay,

@@ -7,7 +7,7 @@ use outboxd_test_support::receiver::{Answer, Received, Receiver};
 use outboxd_test_support::{guests, wait_for};
 use serde_json::{Value, json};
 
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 /// Starts a relay with the webhook plugin, which posts to `/hooks` with `settings`.
 fn story(settings: &str, payload: &Value, end: &str) -> (Value, Vec<Received>) {

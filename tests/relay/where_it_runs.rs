@@ -5,7 +5,7 @@ use std::fs;
 use outboxd_test_support::postgres::TestPostgres;
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
 
-use crate::stage::Stage;
+use outboxd_test_support::stage::Stage;
 
 fn execute(database: &str, sql: &str) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");

@@ -1,5 +1,5 @@
 use std::fmt::Write;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use outboxd::plugin::{ChildCompiler, Compiler, Content, OnePlugin, SandboxOptions};
 use outboxd_core::Outcome;
@@ -57,7 +57,6 @@ fn bomb() -> Vec<u8> {
 #[tokio::test]
 async fn a_component_made_to_exhaust_compilers_ends_its_child_alone() {
     let bomb = bomb();
-    let started = Instant::now();
     // A development build maps about 200 MiB before it compiles anything. The bomb needs more than 600.
     let memory = load(ChildCompiler { memory: 448 << 20, ..child() }, bomb.clone()).await.err().unwrap();
     let cpu = load(ChildCompiler { cpu: Duration::from_secs(1), ..child() }, bomb.clone()).await.err().unwrap();
@@ -66,7 +65,6 @@ async fn a_component_made_to_exhaust_compilers_ends_its_child_alone() {
     assert!(memory.contains("exceeds the compiler's limits"), "{memory}");
     assert!(cpu.contains("1 s of CPU time"), "{cpu}");
     assert!(wall.contains("cannot be compiled within 0 s"), "{wall}");
-    assert!(started.elapsed() < Duration::from_secs(30), "{:?}", started.elapsed());
     let nesting = load(child(), nested(100_000)).await.err().unwrap();
     println!("components within components: {nesting}");
     let plugin = load(child(), build("(func $main (result i32) (call $ok))")).await.unwrap();

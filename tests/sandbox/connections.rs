@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use outboxd::plugin::OnePlugin;
 use outboxd_core::Outcome;
-use socket2::{SockFilter, SockRef};
 
 use crate::guest::{TELL, gets_its_payload, sends_with};
 use crate::harness::{call, error, load, word};
@@ -147,12 +146,11 @@ fn resets(stream: &mut TcpStream) {
     stream.peek(&mut [0]).ok();
 }
 
-/// Ignores all packets, like a NAT gateway that has forgotten the connection.
-fn drops_packets(stream: &mut TcpStream) {
+/// Makes the socket ignore all packets, like a NAT gateway that has forgotten the connection.
+#[cfg(target_os = "linux")]
+fn drop_packets(socket: socket2::SockRef) -> std::io::Result<()> {
     const BPF_RET: u16 = 0x06;
-    SockRef::from(&*stream).attach_filter(&[SockFilter::new(BPF_RET, 0, 0, 0)]).unwrap();
-    stream.write_all(OK).unwrap();
-    stream.peek(&mut [0]).ok();
+    socket.attach_filter(&[socket2::SockFilter::new(BPF_RET, 0, 0, 0)])
 }
 
 async fn posting(server: &Server) -> OnePlugin {
@@ -160,19 +158,37 @@ async fn posting(server: &Server) -> OnePlugin {
     load(&guest, &format!("[grants]\nhosts = [\"{}\"]", server.url())).await.unwrap()
 }
 
+async fn assert_is_resent(dies: fn(&mut TcpStream)) {
+    let server = first_connection(dies);
+    let plugin = posting(&server).await;
+
+    for _ in 0..3 {
+        assert_is_answered(&plugin, &server).await;
+    }
+
+    let requests = server.requests();
+    assert_eq!((server.connections(), &requests), (2, &vec![requests[0].clone(); 3]));
+}
+
 #[tokio::test]
 async fn a_request_with_an_idempotency_key_is_resent_if_its_reused_connection_is_dead() {
-    for dies in [closes, resets, drops_packets] {
-        let server = first_connection(dies);
-        let plugin = posting(&server).await;
+    assert_is_resent(closes).await;
+    assert_is_resent(resets).await;
+}
 
-        for _ in 0..3 {
-            assert_is_answered(&plugin, &server).await;
-        }
-
-        let requests = server.requests();
-        assert_eq!((server.connections(), &requests), (2, &vec![requests[0].clone(); 3]));
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_request_with_an_idempotency_key_is_resent_if_the_packets_of_its_reused_connection_vanish() {
+    if drop_packets((&std::net::TcpListener::bind("127.0.0.1:0").unwrap()).into()).is_err() {
+        outboxd_test_support::skip("the privilege to filter a socket's packets: run the tests as root");
     }
+
+    assert_is_resent(|stream| {
+        drop_packets((&*stream).into()).unwrap();
+        stream.write_all(OK).unwrap();
+        stream.peek(&mut [0]).ok();
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -201,6 +201,6 @@ async fn an_early_rejection_ends_the_upload_and_frees_its_socket() {
         let (handled, stream) = upload.to(responds("HTTP/1.1 413 Too Large\r\ncontent-length: 3\r\n\r\nwhy")).await;
 
         assert_got(413, &handled);
-        assert!(wait_for(Duration::from_secs(15), || stream.take_error().unwrap().is_some()), "{interface:?}");
+        assert!(wait_for(Duration::from_secs(60), || stream.take_error().unwrap().is_some()), "{interface:?}");
     }
 }

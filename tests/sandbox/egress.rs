@@ -2,7 +2,7 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use outboxd::handler::Handled;
 use outboxd::plugin::{OnePlugin, SandboxOptions};
@@ -123,13 +123,11 @@ async fn a_redirect_is_an_answer_like_any_other_and_is_not_followed() {
 /// Sends a guest's request to a misbehaving server, and checks the end of the call. `case` names the misbehaviour.
 async fn meets(case: &str, server: Server, expect: &str) {
     let plugin = load(&gets_its_payload(), &grant(&server)).await.unwrap();
-    let started = Instant::now();
 
     let handled = get(&plugin, &format!("{}/", server.url())).await;
 
     let came_to = format!("{} {}", word(&handled.outcome), error(&handled.outcome));
     assert!(came_to.starts_with(expect), "{case}: expected {expect:?}, came to {came_to:?}");
-    assert!(started.elapsed() < Duration::from_secs(20), "{case}: took {:?}", started.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

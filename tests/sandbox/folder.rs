@@ -47,9 +47,9 @@ pub(crate) fn entry(host: &PluginHost, name: &str) -> PluginInfo {
 }
 
 pub(crate) async fn until(wish: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let end = Instant::now() + Duration::from_secs(15);
+    let end = Instant::now() + Duration::from_secs(60);
     while !condition().await {
-        assert!(Instant::now() < end, "{wish}: not within 15 s");
+        assert!(Instant::now() < end, "{wish}: not within 60 s");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

@@ -119,6 +119,7 @@ async fn every_hostile_guest_ends_as_expected_and_the_next_message_is_fine() {
 
 /// Resident memory of this process. Bytes.
 fn resident() -> u64 {
+    outboxd_test_support::tools::linux_only();
     let statm = std::fs::read_to_string("/proc/self/statm").unwrap();
     statm.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() * 4096
 }

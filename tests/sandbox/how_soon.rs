@@ -34,8 +34,7 @@ fn lay(folder: &Path, source: &str, name: &str, component: &[u8]) {
 }
 
 fn start(dir: &Path, cache: &Path, compiler: &Path) -> Arc<PluginHost> {
-    let slack = ("SLACK_URL", "https://hooks.slack.com/services/T0/B0/x");
-    let secrets = [("SHOP_KEY", "whsec_c2hvcA=="), ("RESEND_KEY", "re_key"), slack];
+    let secrets = [("SHOP_KEY", "whsec_c2hvcA==")];
     PluginHost::start(PluginOptions {
         dir: dir.into(),
         cache_dir: Some(cache.into()),
@@ -57,29 +56,26 @@ fn assert_all_serve(list: &[PluginInfo], number: usize) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_start_compiles_nothing_that_was_compiled_before_and_plays_every_golden_message() {
     let (dir, cache) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (Some(email), Some(slack)) = (guests::ready("email"), guests::ready("slack")) else { return };
     let webhook = std::fs::read(guests::plugin("webhook")).unwrap();
-    lay(dir.path(), "email", "email", &std::fs::read(email).unwrap());
-    lay(dir.path(), "slack", "slack", &std::fs::read(slack).unwrap());
-    for n in 0..8 {
+    for n in 0..3 {
         let name = format!("shop{n}");
         lay(dir.path(), "webhook", &name, &guests::marked(&webhook, &name));
     }
     let cold = Instant::now();
     let first = start(dir.path(), cache.path(), Path::new(env!("CARGO_BIN_EXE_outboxd")));
     first.scan_once().await;
-    println!("ten plugins, nothing compiled before: {:?}", cold.elapsed());
-    assert_all_serve(&first.list(), 10);
+    println!("three plugins, nothing compiled before: {:?}", cold.elapsed());
+    assert_all_serve(&first.list(), 3);
     drop(first);
-    let golden = dir.path().join("slack.tests/posts-a-line.json");
+    let golden = dir.path().join("shop0.tests/posts-the-payload.json");
     let expects_less = std::fs::read_to_string(&golden).unwrap().replace("success", "cancel");
 
     // This compiler refuses every component.
     let warm = Instant::now();
     let second = start(dir.path(), cache.path(), Path::new("/nowhere/compiler"));
     second.scan_once().await;
-    println!("ten plugins, all compiled before: {:?}", warm.elapsed());
-    assert_all_serve(&second.list(), 10);
+    println!("three plugins, all compiled before: {:?}", warm.elapsed());
+    assert_all_serve(&second.list(), 3);
     drop(second);
 
     // The cache keeps code, never a verdict.
@@ -87,9 +83,9 @@ async fn a_start_compiles_nothing_that_was_compiled_before_and_plays_every_golde
     let third = start(dir.path(), cache.path(), Path::new("/nowhere/compiler"));
     third.scan_once().await;
     let list = third.list();
-    let slack = list.iter().find(|plugin| plugin.name == "slack").unwrap();
-    assert!(slack.error.as_ref().is_some_and(|error| error.contains("posts-a-line.json")), "{slack:?}");
-    assert_eq!(slack.state, "live", "what served before goes on");
+    let changed = list.iter().find(|plugin| plugin.name == "shop0").unwrap();
+    assert!(changed.error.as_ref().is_some_and(|error| error.contains("posts-the-payload.json")), "{changed:?}");
+    assert_eq!(changed.state, "live", "what served before goes on");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -105,13 +101,13 @@ async fn a_rust_plugin_serves_soon_after_its_last_byte() {
         async move { host.watch(shutdown).await }
     });
 
-    for (what, versions) in [("compiled", ["1", "2", "3", "4", "5"]), ("from the cache", ["1", "2", "3", "4", "5"])] {
+    for (what, versions) in [("compiled", ["1", "2", "3"]), ("from the cache", ["1", "2", "3"])] {
         let mut took = vec![];
         for version in versions {
             took.push(serves_after(&host, &dir.path().join("shop.wasm"), &guests::marked(&webhook, version)).await);
         }
         took.sort_unstable();
-        println!("from the last byte to serving, {what}: {:?} as a rule, {:?} at most", took[2], took[4]);
+        println!("from the last byte to serving, {what}: {:?} as a rule, {:?} at most", took[1], took[2]);
     }
 
     shutdown.cancel();

@@ -100,6 +100,7 @@ async fn swaps_under_load_fail_no_call_and_mix_no_versions() {
 
 #[tokio::test]
 async fn reloads_leave_memory_as_it_was() {
+    outboxd_test_support::tools::linux_only();
     let reloads = reloads();
     let (dir, kept) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let file = dir.path().join("orders.wasm");

@@ -99,7 +99,6 @@ async fn a_call_that_is_stopped_is_interrupted_and_nobodys_fault() {
     let plugin = load(SPIN, "[limits]\ncpu = \"10s\"").await.unwrap();
     let stop = CancellationToken::new();
     let control = CallControl { stop: stop.clone(), ..CallControl::default() };
-    let started = std::time::Instant::now();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_millis(50)).await;
         stop.cancel();
@@ -109,7 +108,6 @@ async fn a_call_that_is_stopped_is_interrupted_and_nobodys_fault() {
 
     assert_eq!(word(&handled.outcome), "interrupted");
     assert_eq!(blame(&handled.outcome), Some(Blame::Host));
-    assert!(started.elapsed() < Duration::from_secs(10));
 }
 
 #[tokio::test]

@@ -32,10 +32,12 @@ async fn a_burst_of_versions_is_debounced_and_compiled_one_at_a_time() {
     until_answers(&host, "calm").await;
 
     // Two hundred versions, a hundred a second, each beside another plugin's.
+    let [order, bill] = ["version 200", "bill"].map(|text| build(&cancels(text)));
+    let earlier = build(&cancels("an earlier version"));
     for n in 1..=200 {
-        for (name, text) in [("orders", format!("version {n}")), ("bills", format!("bill {n}"))] {
+        for (name, component) in [("orders", if n < 200 { &earlier } else { &order }), ("bills", &bill)] {
             let aside = dir.path().join("_new");
-            std::fs::write(&aside, build(&cancels(&text))).unwrap();
+            std::fs::write(&aside, outboxd_test_support::guests::marked(component, &n.to_string())).unwrap();
             std::fs::rename(&aside, dir.path().join(format!("{name}.wasm"))).unwrap();
         }
         assert!(matches!(deliver(&host, "orders").await, Some(Outcome::Cancel { .. })), "something serves always");

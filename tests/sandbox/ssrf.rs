@@ -1,12 +1,12 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use outboxd::plugin::SandboxOptions;
-use outboxd_test_support::{guests, skip};
+use outboxd_test_support::guests;
+use outboxd_test_support::tools::{program, unshare};
 use serde_json::json;
 
 use crate::guest::gets_its_payload;
@@ -52,15 +52,9 @@ async fn no_form_of_an_inner_address_sends_a_single_packet() {
     let script = format!(
         "ip link set lo up && {ips}; exec \"$0\" --exact ssrf::no_form_of_an_inner_address_sends_a_single_packet --nocapture"
     );
-    let run = Command::new("unshare").args(["-n", "sh", "-c", &script]).arg(me).env(INSIDE, "1").output();
-    let output = match run {
-        Ok(output) => output,
-        Err(error) => return skip(&format!("no network namespace to be had: {error}")),
-    };
+    program("ip", "iproute2");
+    let output = unshare(&["--net"]).args(["sh", "-c", &script]).arg(me).env(INSIDE, "1").output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    if said.contains("Operation not permitted") && !said.contains("test result") {
-        return skip("no right to make a network namespace");
-    }
     assert!(output.status.success(), "{said}");
 }
 

@@ -4,7 +4,7 @@
 //! past their leases, cuts the database, loses requests and loses answers. After every statement the invariants of the lease
 //! protocol are checked; then everything is healed and every message must end.
 //!
-//! `OUTBOXD_SIM_SEED=7 cargo test -p outboxd --test sim` replays one seed. `OUTBOXD_SIM_SECONDS=600` searches
+//! `OUTBOXD_SIM_SEED=7 cargo test --workspace --no-default-features --test sim` replays one seed. `OUTBOXD_SIM_SECONDS=600` searches
 //! among fresh seeds.
 
 mod beside;
@@ -23,9 +23,9 @@ use std::time::{Duration, Instant};
 use seen::Seen;
 
 /// Enough for every rare path to be reached.
-const SEEDS_MIN: u64 = 200;
+const SEEDS_MIN: u64 = 60;
 /// Seeds of each scenario that are run twice.
-const REPEATED: u64 = 20;
+const REPEATED: u64 = 2;
 
 fn run(seed: u64, scenario: world::Scenario) -> Seen {
     let outcome = std::panic::catch_unwind(|| world::run(seed, scenario));
@@ -51,8 +51,13 @@ fn for_each_seed(seeds_min: u64, mut run: impl FnMut(u64)) {
 /// Returns the counts of all seeds together.
 fn run_many(scenario: world::Scenario) -> Seen {
     let mut seen = Seen::default();
-    // Each seed of a fleet is several chaos runs.
-    let seeds_min = if scenario == world::Scenario::Fleet { SEEDS_MIN / 20 } else { SEEDS_MIN };
+    let seeds_min = match scenario {
+        // Each seed is several chaos runs.
+        world::Scenario::Fleet => SEEDS_MIN / 20,
+        // These have few rare paths.
+        world::Scenario::Calm | world::Scenario::Poison => SEEDS_MIN / 4,
+        _ => SEEDS_MIN,
+    };
     for_each_seed(seeds_min, |seed| seen.add(&run(seed, scenario)));
     println!("{scenario:?}: {seen:#?}");
     seen

@@ -268,8 +268,9 @@ async fn grelmicro(tool: &Path, database: &str, what: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs another language; tests/all clients runs it"]
 async fn a_grelmicro_outbox_is_adopted_and_its_producer_goes_on() {
-    let Some(tool) = tool("grelmicro") else { return };
+    let tool = tool("grelmicro");
     let store = TestStore::postgres().await;
     let database = store.options.url.split(['/', '?']).find(|part| part.starts_with("test")).unwrap().to_string();
     grelmicro(&tool, &database, "create").await;

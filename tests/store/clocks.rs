@@ -1,7 +1,7 @@
 //! The database's clock decides everything that hosts must agree on: nothing changes if the server's clock is an hour
 //! ahead of the host's, or behind. The test bodies are those of the other modules.
 
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 
 use outboxd_test_support::clock::FakeClock;
 use outboxd_test_support::postgres::TestPostgres;
@@ -10,17 +10,21 @@ use crate::backend::TestStore;
 
 const HOUR_S: i64 = 3600;
 
-type Server = LazyLock<Option<(FakeClock, TestPostgres)>>;
+type Server = OnceLock<(FakeClock, TestPostgres)>;
 
-static AHEAD: Server = LazyLock::new(|| server(HOUR_S));
-static BEHIND: Server = LazyLock::new(|| server(-HOUR_S));
+static AHEAD: (Server, i64) = (OnceLock::new(), HOUR_S);
+static BEHIND: (Server, i64) = (OnceLock::new(), -HOUR_S);
 
-/// Starts a server with a shifted clock; answers nothing if this machine cannot shift it.
-fn server(ahead_s: i64) -> Option<(FakeClock, TestPostgres)> {
-    let clock = FakeClock::new()?;
+/// Returns the server with this shift of its clock, and starts it on first use.
+fn server((server, ahead_s): &'static (Server, i64)) -> &'static TestPostgres {
+    &server.get_or_init(|| start(*ahead_s)).1
+}
+
+fn start(ahead_s: i64) -> (FakeClock, TestPostgres) {
+    let clock = FakeClock::start();
     clock.set(ahead_s);
     let server = TestPostgres::start_by(&clock);
-    Some((clock, server))
+    (clock, server)
 }
 
 macro_rules! whatever_the_clock {
@@ -34,7 +38,7 @@ macro_rules! by_the_clock_of {
     ($where:ident $server:ident $($module:ident $body:ident)*) => {
         mod $where {
             $(#[tokio::test] async fn $body() {
-                let Some((_, server)) = &*super::$server else { return };
+                let server = super::server(&super::$server);
                 crate::$module::$body(super::TestStore::postgres_on(server).await).await
             })*
         }

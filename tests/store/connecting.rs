@@ -10,7 +10,6 @@ use outboxd_store::{
 };
 use outboxd_test_support::pgbouncer::TestPgBouncer;
 use outboxd_test_support::postgres::TestPostgres;
-use outboxd_test_support::skip;
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, lane, settlement};
 
@@ -23,9 +22,7 @@ async fn finding(options: &StoreOptions, check: &str) -> Finding {
 #[tokio::test]
 async fn a_pooler_in_session_mode_is_as_good_as_none() {
     let store = TestStore::postgres().await;
-    let Some(pooler) = tokio::task::spawn_blocking(TestPgBouncer::of_sessions).await.unwrap() else {
-        return skip("there is no pgbouncer");
-    };
+    let pooler = tokio::task::spawn_blocking(TestPgBouncer::of_sessions).await.unwrap();
     let options = StoreOptions { url: pooler.url_of(&store.options.url), ..store.options.clone() };
     let relay =
         Store::connect(&StoreOptions { lock_timeout: Duration::from_millis(200), ..options.clone() }).await.unwrap();
@@ -46,9 +43,7 @@ async fn a_pooler_in_session_mode_is_as_good_as_none() {
 #[tokio::test]
 async fn a_pooler_in_transaction_mode_that_was_not_configured_is_refused_and_its_sessions_stay_as_they_were() {
     let store = TestStore::postgres().await;
-    let Some(pooler) = tokio::task::spawn_blocking(TestPgBouncer::shared).await.unwrap() else {
-        return skip("there is no pgbouncer");
-    };
+    let pooler = tokio::task::spawn_blocking(TestPgBouncer::shared).await.unwrap();
     let url = pooler.url_of(&store.options.url);
     let options = StoreOptions { url, notify: Notify::PollOnly, ..store.options.clone() };
     let relay = Store::connect(&options).await.unwrap();
@@ -64,9 +59,7 @@ async fn a_pooler_in_transaction_mode_that_was_not_configured_is_refused_and_its
 async fn a_relay_does_not_wait_if_a_pooler_refuses_for_good() {
     let store = TestStore::postgres().await;
     let poolers = || (TestPgBouncer::of_statements(), TestPgBouncer::of_sessions());
-    let (Some(statements), Some(sessions)) = tokio::task::spawn_blocking(poolers).await.unwrap() else {
-        return skip("there is no pgbouncer");
-    };
+    let (statements, sessions) = tokio::task::spawn_blocking(poolers).await.unwrap();
     let pooled = StoreOptions {
         url: statements.url_of(&store.options.url),
         pooler: Pooler::Transaction,

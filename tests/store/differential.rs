@@ -6,7 +6,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use outboxd_core::{
     AttemptRecord, Held, Lane, LeaseStatus, MessageId, OnDead, Order, Reason, Rest, RestCause, Settlement, State,
@@ -28,8 +28,8 @@ const ORDERS: [Order; TOPICS.len()] = [
 ];
 const OPERATIONS_MAX: usize = 30;
 
-/// The time for random sequences; `OUTBOXD_DIFFERENTIAL_SECONDS` sets a longer one.
-const SECONDS: u64 = 40;
+/// The number of random sequences, unless `OUTBOXD_DIFFERENTIAL_SEQUENCES` sets it.
+const SEQUENCES: u32 = 40;
 
 /// One store, with the numbers of its messages and leases.
 struct Run {
@@ -361,8 +361,7 @@ fn settlement(lease: Lease, transition: Transition) -> Settlement {
 
 #[test]
 fn memory_sqlite_mysql_and_postgres_answer_alike() {
-    let seconds =
-        std::env::var("OUTBOXD_DIFFERENTIAL_SECONDS").ok().and_then(|text| text.parse().ok()).unwrap_or(SECONDS);
+    let sequences_min = outboxd_test_support::setting("OUTBOXD_DIFFERENTIAL_SEQUENCES").unwrap_or(SEQUENCES);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("runtime");
     let runs = RefCell::new(runtime.block_on(async {
         let postgres = TestStore::postgres().await;
@@ -378,10 +377,8 @@ fn memory_sqlite_mysql_and_postgres_answer_alike() {
     let mut runner = TestRunner::new(config);
     let mut sequences = 0u32;
     let fenced = Cell::new(0u32);
-    let deadline = Instant::now() + Duration::from_secs(seconds);
-    // A slow machine goes on until some lease was lost, for at most 500 sequences.
-    while Instant::now() < deadline || fenced.get() == 0 && sequences < 500 {
-        // The loop runs one case at a time, so that the deadline holds; the runner shrinks a failure as usual.
+    while sequences < sequences_min || fenced.get() == 0 && sequences < 500 {
+        // The loop runs one case at a time, and continues until a lease was lost. The runner shrinks a failure as usual.
         let mut once = TestRunner::new_with_rng(Config { cases: 1, ..runner.config().clone() }, runner.new_rng());
         let result = once.run(&strategy, |operations| {
             let runs = &mut *runs.borrow_mut();

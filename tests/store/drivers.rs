@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use outboxd_test_support::postgres::TestPostgres;
-use outboxd_test_support::skip;
 use outboxd_test_support::tools::tool;
 use serde::Deserialize;
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
@@ -101,38 +100,35 @@ fn assert_as_expected(driver: &str, tried: &Tried) {
 }
 
 #[tokio::test]
+#[ignore = "needs another language; tests/all clients runs it"]
 async fn asyncpg() {
-    if let Some(python) = tool("python") {
-        run(Command::new(python.join("bin/python")), "run_asyncpg.py").await;
-    }
+    let python = tool("python");
+    run(Command::new(python.join("bin/python")), "run_asyncpg.py").await;
 }
 
 #[tokio::test]
+#[ignore = "needs another language; tests/all clients runs it"]
 async fn psycopg() {
-    if let Some(python) = tool("python") {
-        run(Command::new(python.join("bin/python")), "run_psycopg.py").await;
-    }
+    let python = tool("python");
+    run(Command::new(python.join("bin/python")), "run_psycopg.py").await;
 }
 
 #[tokio::test]
+#[ignore = "needs another language; tests/all clients runs it"]
 async fn node_pg() {
-    if let Some(node) = tool("node") {
-        let mut command = Command::new("node");
-        command.env("NODE_PATH", node.join("node_modules"));
-        run(command, "run_pg.js").await;
-    }
+    let node = tool("node");
+    let mut command = Command::new("node");
+    command.env("NODE_PATH", node.join("node_modules"));
+    run(command, "run_pg.js").await;
 }
 
 #[tokio::test]
 async fn psql() {
-    if Command::new("psql").arg("--version").output().is_err() {
-        return skip("there is no psql");
-    }
     let (store, database) = shop().await;
     for case in cases() {
         store.execute("truncate shop.outbox, shop.orders, shop.watched").await.unwrap();
         // psql sends each -c as one string, which is a batch if it holds several statements.
-        let mut command = Command::new("psql");
+        let mut command = Command::new(TestPostgres::programs().join("psql"));
         command.args(["-X", "-q", "-v", "ON_ERROR_STOP=1", "-U", "postgres", "-d", &database, "-h"]);
         command.arg(TestPostgres::shared().socket_folder());
         let end = if case.mode == "rollback" { "rollback" } else { "commit" };

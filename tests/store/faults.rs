@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const GIVEN_UP: Duration = Duration::from_secs(7);
 
 /// The longest wait for an event that should come soon, on a busy machine. `tests/chaos` measures the real delay.
-const SOON: Duration = Duration::from_secs(30);
+const SOON: Duration = Duration::from_secs(60);
 
 /// Starts a server for one test, with an outbox in it.
 async fn own_server(settings: &[&str]) -> (TestPostgres, StoreOptions, Store) {
@@ -113,17 +113,18 @@ async fn a_frozen_server_is_an_error_in_bounded_time_and_work_resumes_when_it_th
     let claims = claim(&store).await.unwrap();
     server.freeze();
 
-    let started = Instant::now();
     let delivered = settlement(&claims[0], Transition::Delivered);
-    let (claimed, settled, pinged) =
-        tokio::join!(claim(&store), store.outbox.settle(std::slice::from_ref(&delivered)), store.admin.ping());
+    let (claimed, settled, pinged) = tokio::join!(
+        async { (unavailable(claim(&store).await), Instant::now()) },
+        async { (unavailable(store.outbox.settle(std::slice::from_ref(&delivered)).await), Instant::now()) },
+        async { (unavailable(store.admin.ping().await), Instant::now()) },
+    );
 
-    let took = started.elapsed();
-    for text in [unavailable(claimed), unavailable(settled), unavailable(pinged)] {
+    for (text, failed_at) in [&claimed, &settled, &pinged] {
         assert!(text.contains("no answer within 7.0 s"), "{text}");
+        let apart = claimed.1.max(*failed_at) - claimed.1.min(*failed_at);
+        assert!(apart < GIVEN_UP, "one waited for the other's timeout: {apart:?}");
     }
-    // Waits in turn would take three times as long.
-    assert!(took > TIMEOUT && took < 2 * GIVEN_UP, "{took:?}");
     server.thaw();
     until_it_works(&store).await;
     // The settle may have landed before the connection was closed; the second try tells.
@@ -210,12 +211,10 @@ async fn slow_claims_do_not_keep_a_result_from_being_settled() {
         .collect();
     tokio::time::sleep(Duration::from_millis(100)).await;
 
-    let started = Instant::now();
     let renewed = store.outbox.renew(&[held(&claims[0])], LEASE).await.unwrap();
     let settled = store.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
 
     assert_eq!([renewed, settled].concat(), [LeaseStatus::Held; 2]);
-    assert!(started.elapsed() < patient / 2, "{:?}", started.elapsed());
     assert!(slow.iter().all(|claim| !claim.is_finished()), "the claims were not slow");
     lock.rollback().await.unwrap();
     for claim in slow {

@@ -8,8 +8,7 @@ use crate::planner::{Cost, prepare, set};
 use crate::planner_sqlite::sqlite_plan;
 
 on_every_database! {
-    delivered_messages_are_counted_by_a_sample_and_all_others_exactly
-    dead_letters_are_listed_beside_many_delivered_messages
+    delivered_messages_are_counted_by_a_sample_and_all_others_are_counted_and_listed_exactly
 }
 
 const DELIVERED: u64 = 140_000;
@@ -32,7 +31,7 @@ async fn deliver_much(store: &TestStore) {
     store.execute(&fill).await.unwrap();
 }
 
-async fn delivered_messages_are_counted_by_a_sample_and_all_others_exactly(store: TestStore) {
+async fn delivered_messages_are_counted_by_a_sample_and_all_others_are_counted_and_listed_exactly(store: TestStore) {
     store.publish(vec![draft("topic.0"); 3]).await;
     let claims = store.outbox.claim(&[lane("topic.0", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
     store.settle_one(&claims[0], dead()).await;
@@ -48,13 +47,7 @@ async fn delivered_messages_are_counted_by_a_sample_and_all_others_exactly(store
         assert!(topic.delivered_is_estimate && topic.delivered.abs_diff(about) < about / 5, "{topic:?}");
         assert_eq!(topic.delivered_told(), format!("~{}", topic.delivered));
     }
-}
 
-async fn dead_letters_are_listed_beside_many_delivered_messages(store: TestStore) {
-    store.publish(vec![draft("topic.0"); 3]).await;
-    let claims = store.outbox.claim(&[lane("topic.0", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
-    store.settle_one(&claims[0], dead()).await;
-    deliver_much(&store).await;
     let count = async |filter| store.admin.list(&filter, None, 10).await.unwrap().len();
 
     let of_state = |state| MessageFilter { state: Some(state), ..MessageFilter::default() };

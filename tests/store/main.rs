@@ -92,6 +92,7 @@ mod servers;
 /// The values that a settle writes.
 mod settle;
 /// SQLite's system calls, made to fail.
+#[cfg(target_os = "linux")]
 mod sqlite_calls;
 /// Every operation, disturbed at each of its steps.
 mod sweep;

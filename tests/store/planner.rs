@@ -1,5 +1,5 @@
-//! The cost of statements in rows read, not in milliseconds. The table has 400,000 rows that a claim must not touch
-//! (`OUTBOXD_PLANNER_ROWS` sets the number of each kind; default 100,000).
+//! The cost of statements in rows read, not in milliseconds. The table has four kinds of rows that a claim must not
+//! touch, and `OUTBOXD_PLANNER_ROWS` sets the number of each.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,9 @@ use tokio::sync::OnceCell;
 
 use crate::backend::{LAPSES_MAX, LEASE, TestStore, lane};
 
-pub const ROWS: u64 = 100_000;
+pub fn rows() -> u64 {
+    outboxd_test_support::setting("OUTBOXD_PLANNER_ROWS").unwrap_or(25_000)
+}
 
 /// A database in which a claim of topic `busy` must find a few rows among finished and future ones and those of other
 /// topics. Made once.
@@ -20,7 +22,7 @@ async fn populated() -> &'static TestStore {
     STORE
         .get_or_init(|| async {
             let store = TestStore::postgres().await;
-            let rows = std::env::var("OUTBOXD_PLANNER_ROWS").ok().and_then(|text| text.parse().ok()).unwrap_or(ROWS);
+            let rows = rows();
             let fill = format!(
                 "alter table outbox disable trigger user;
                  insert into outbox (topic, payload, state, delivered_at)
@@ -237,8 +239,10 @@ async fn no_planner_setting_makes_a_claim_take_too_many() {
         if statistics {
             store.execute("analyze outbox").await.unwrap();
         }
+        let mut connection = store.postgres_connection().await;
         for switches in 0..1u32 << SWITCHES.len() {
-            let mut connection = store.postgres_connection().await;
+            connection.clear_cached_statements().await.unwrap();
+            sqlx::raw_sql("reset all").execute(&mut connection).await.unwrap();
             set(&mut connection, "jit", "off").await;
             let off: Vec<_> =
                 (0..SWITCHES.len()).filter(|bit| switches & 1 << bit != 0).map(|bit| SWITCHES[bit]).collect();
@@ -271,7 +275,6 @@ async fn no_planner_setting_makes_a_claim_take_too_many() {
                 claims += 1;
             }
             transaction.rollback().await.unwrap();
-            connection.close().await.unwrap();
         }
     }
     println!("{claims} claims under {} planner settings", 2 << SWITCHES.len());

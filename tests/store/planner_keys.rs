@@ -3,7 +3,7 @@
 use sqlx::PgConnection;
 
 use crate::backend::TestStore;
-use crate::planner::{CLAIM, CLAIM_HEAD, Cost, RELEASE, RENEW, ROWS, SETTLE, SETTLE_HEAD, prepare, set, settles};
+use crate::planner::{CLAIM, CLAIM_HEAD, Cost, RELEASE, RENEW, SETTLE, SETTLE_HEAD, prepare, rows, set, settles};
 
 const READ_TURNS: &str = include_str!("../../host/store/src/postgres/sql/read_turns.sql");
 const READ_TURNS_HEAD: &str = "read_turns (text[], bigint, bigint, boolean, bigint, boolean)";
@@ -17,14 +17,15 @@ const SETTLE_UPDATE_KEYLESS: &str = include_str!("../../host/store/src/postgres/
 const FREE_DISCARDED: &str = include_str!("../../host/store/src/postgres/sql/free_discarded.sql");
 const UNORDER: &str = include_str!("../../host/store/src/postgres/sql/unorder.sql");
 
-/// A hundred thousand messages are held for keys that are blocked or rest, beside keys that go on.
+/// Many messages are held for keys that are blocked or rest, beside keys that go on.
 #[tokio::test]
 async fn a_claim_by_key_reads_no_held_message() {
     let store = TestStore::postgres().await;
+    let rows = rows();
     let fill = format!(
         "alter table outbox disable trigger user;
          insert into outbox (topic, key, payload, state)
-             select 'busy', 'waits' || n % 1000, '{{}}', 'held' from generate_series(1, {ROWS}) n;
+             select 'busy', 'waits' || n % 1000, '{{}}', 'held' from generate_series(1, {rows}) n;
          insert into outbox (topic, key, payload, state, dead_at)
              select 'busy', 'waits' || n, '{{}}', 'dead', now() from generate_series(0, 499) n;
          insert into outbox_keys (topic, key, head) select topic, key, id from outbox where state = 'dead';
@@ -96,9 +97,10 @@ async fn write_turns(connection: &mut PgConnection, is_ordered: bool) -> String 
 #[tokio::test]
 async fn letting_messages_go_reads_only_those_that_are_still_held() {
     let store = TestStore::postgres().await;
+    let rows = rows();
     let fill = format!(
         "alter table outbox disable trigger user;
-         insert into outbox (topic, key, payload) select 'busy', 'a', '{{}}' from generate_series(1, {ROWS}) n;
+         insert into outbox (topic, key, payload) select 'busy', 'a', '{{}}' from generate_series(1, {rows}) n;
          insert into outbox (topic, key, payload, state) select 'busy', 'a', '{{}}', 'held' from generate_series(1, 5000) n;
          insert into outbox_keys (topic, key) values ('busy', 'a');
          alter table outbox enable trigger user;"
@@ -118,10 +120,11 @@ async fn letting_messages_go_reads_only_those_that_are_still_held() {
     }
 }
 
-/// A hundred turns end among a hundred thousand keys.
+/// A hundred turns end among many keys.
 #[tokio::test]
 async fn the_end_of_turns_reads_only_their_keys() {
     let store = TestStore::postgres().await;
+    let rows = rows();
     let fill = format!(
         "alter table outbox disable trigger user;
          insert into outbox (topic, key, payload, state, available_at, lease_id)
@@ -129,12 +132,12 @@ async fn the_end_of_turns_reads_only_their_keys() {
              from generate_series(1, 100) n;
          insert into outbox (topic, key, payload, state, dead_at, reason)
              select 'busy', 'dead' || n, '{{}}', 'dead', now(), 'discarded' from generate_series(1, 100) n;
-         insert into outbox (topic, payload) select 'busy', '{{}}' from generate_series(1, {ROWS});
+         insert into outbox (topic, payload) select 'busy', '{{}}' from generate_series(1, {rows});
          insert into outbox_keys (topic, key, head, turns)
              select m.topic, m.key, m.id, array[m.id] from outbox m where m.key is not null;
          insert into outbox_keys (topic, key, head, turns)
              select 'busy', 'other' || n, id, array[id]
-             from (select n, gen_random_uuid() as id from generate_series(1, {ROWS}) n) as others;
+             from (select n, gen_random_uuid() as id from generate_series(1, {rows}) n) as others;
          alter table outbox enable trigger user;"
     );
     store.execute(&fill).await.expect("fill the tables");
@@ -260,20 +263,21 @@ async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
 
     // The replica role keeps triggers from firing. Disabling them would alter the table, and so invalidate the plans
     // under test.
+    let rows = rows();
     let fill = format!(
         "begin;
          set local session_replication_role = replica;
          insert into outbox (topic, key, payload)
-             select 'busy', case when n % 10 = 0 then 'key' || n end, '{{}}' from generate_series(1, {ROWS}) n;
+             select 'busy', case when n % 10 = 0 then 'key' || n end, '{{}}' from generate_series(1, {rows}) n;
          insert into outbox_keys (topic, key) select topic, key from outbox where key is not null;
          insert into outbox_keys (topic, key, free_at)
              select 'busy', 'nothing is left of ' || n, now() - interval '1 day' from generate_series(1, 5) n;
          insert into outbox (topic, key, payload, state)
-             select 'busy', 'blocked' || n % 1000, '{{}}', 'held' from generate_series(1, {ROWS}) n;
+             select 'busy', 'blocked' || n % 1000, '{{}}', 'held' from generate_series(1, {rows}) n;
          insert into outbox_keys (topic, key, free_at)
              select 'busy', 'blocked' || n, now() - interval '1 hour' from generate_series(0, 999) n;
          insert into outbox (topic, key, payload, state, delivered_at)
-             select 'busy', 'done' || n, '{{}}', 'delivered', now() from generate_series(1, {ROWS}) n;
+             select 'busy', 'done' || n, '{{}}', 'delivered', now() from generate_series(1, {rows}) n;
          insert into outbox_keys (topic, key, turns, free_at)
              select topic, key, array[id], now() - interval '1 day' from outbox where state = 'delivered' limit 5;
          commit"

@@ -12,32 +12,28 @@ use outboxd_store::{
 use outboxd_test_support::pgbouncer::TestPgBouncer;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::Proxy;
-use outboxd_test_support::skip;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection, PgConnection};
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, lane, settlement};
 
-/// Makes an outbox behind the pooler; if there is no PgBouncer, says which test is skipped.
-async fn pooled() -> Option<(TestStore, StoreOptions)> {
+/// Makes an outbox behind the pooler.
+async fn pooled() -> (TestStore, StoreOptions) {
     let store = TestStore::postgres().await;
-    let Some(pooler) = tokio::task::spawn_blocking(TestPgBouncer::shared).await.unwrap() else {
-        skip("there is no pgbouncer");
-        return None;
-    };
+    let pooler = tokio::task::spawn_blocking(TestPgBouncer::shared).await.unwrap();
     let options = StoreOptions {
         url: pooler.url_of(&store.options.url),
         pooler: Pooler::Transaction,
         notify: Notify::PollOnly,
         ..store.options.clone()
     };
-    Some((store, options))
+    (store, options)
 }
 
 #[tokio::test]
 async fn many_relays_share_two_server_connections() {
     const MESSAGES: usize = 300;
-    let Some((store, options)) = pooled().await else { return };
+    let (store, options) = pooled().await;
     store.publish(vec![draft(TOPIC); MESSAGES]).await;
     let relays: Vec<_> = (0..8)
         .map(|_| {
@@ -76,7 +72,7 @@ async fn many_relays_share_two_server_connections() {
 
 #[tokio::test]
 async fn timeouts_hold_behind_the_pooler() {
-    let Some((store, options)) = pooled().await else { return };
+    let (store, options) = pooled().await;
     let relay = Store::connect(&StoreOptions { lock_timeout: Duration::from_millis(200), ..options }).await.unwrap();
     let mut connection = store.postgres_connection().await;
     let mut lock = connection.begin().await.unwrap();
@@ -92,8 +88,8 @@ async fn timeouts_hold_behind_the_pooler() {
 /// The relay's host vanishes between a claim and its commit, and the pooler does not notice.
 #[tokio::test]
 async fn rows_that_a_lost_host_had_locked_are_free_again_soon() {
-    let Some((store, options)) = pooled().await else { return };
-    let proxy = Proxy::before(TestPgBouncer::shared().expect("there is one").socket());
+    let (store, options) = pooled().await;
+    let proxy = Proxy::before(TestPgBouncer::shared().socket());
     let database = options.url.split(['/', '?']).find(|part| part.starts_with("test")).expect("its name");
     let options = StoreOptions {
         url: proxy.postgres_url(database),
@@ -136,7 +132,7 @@ async fn rows_that_a_lost_host_had_locked_are_free_again_soon() {
 
 #[tokio::test]
 async fn people_and_migrations_come_through() {
-    let Some((store, options)) = pooled().await else { return };
+    let (store, options) = pooled().await;
     let table = TableName::parse("shop.fresh").unwrap();
     let options = StoreOptions { table, ..options };
     let migrations: Vec<_> = (0..5)
@@ -165,7 +161,7 @@ async fn people_and_migrations_come_through() {
 /// A query of two messages is at risk: a pooler may lend the server connection to another client between them.
 #[tokio::test]
 async fn relays_that_start_at_once_each_hear_their_own_answer() {
-    let Some((_store, options)) = pooled().await else { return };
+    let (_store, options) = pooled().await;
     let relays: Vec<_> = (0..8)
         .map(|_| {
             let options = options.clone();
@@ -184,7 +180,7 @@ async fn relays_that_start_at_once_each_hear_their_own_answer() {
 
 #[tokio::test]
 async fn a_producer_behind_the_pooler_publishes() {
-    let Some((store, options)) = pooled().await else { return };
+    let (store, options) = pooled().await;
     // Every program behind such a pooler must do without named statements.
     let connect = PgConnectOptions::from_str(&options.url).unwrap().extra_float_digits(None);
     let outbox = Outbox::of(options.table.clone()).behind_pooler();
@@ -200,7 +196,7 @@ async fn a_producer_behind_the_pooler_publishes() {
 
 #[tokio::test]
 async fn a_direct_url_listens_past_the_pooler() {
-    let Some((store, options)) = pooled().await else { return };
+    let (store, options) = pooled().await;
     let listen_url = Some(store.options.url.clone());
     let relay = Store::connect(&StoreOptions { notify: Notify::Listen, listen_url, ..options }).await.unwrap();
     relay.outbox.wait_for_work(Duration::from_millis(30)).await;
@@ -218,7 +214,7 @@ async fn a_direct_url_listens_past_the_pooler() {
 
 #[tokio::test]
 async fn a_direct_url_vacuums_past_the_pooler() {
-    let Some((store, options)) = pooled().await else { return };
+    let (store, options) = pooled().await;
     let listen_url = Some(store.options.url.clone());
     let relay = Store::connect(&StoreOptions { listen_url, ..options }).await.unwrap();
 

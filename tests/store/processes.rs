@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use outboxd_client::{NewMessage, Outbox, publish};
 use outboxd_core::Transition;
 use outboxd_store::{Migrated, Notify, Store, StoreError, StoreOptions, Wake, migrate};
-use outboxd_test_support::skip;
+use outboxd_test_support::disk::SmallDisk;
 use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{ConnectOptions, Connection};
 
@@ -233,41 +233,23 @@ async fn a_file_that_cannot_be_used_says_why() {
 
 #[tokio::test]
 async fn a_full_disk_is_said_and_survived() {
-    let Some(disk) = SmallDisk::new() else { return skip("no small disk can be mounted") };
-    let url = format!("sqlite:{}", disk.0.path().join("outbox.db").display());
+    let disk = SmallDisk::mount(2);
+    let url = format!("sqlite:{}", disk.folder().join("outbox.db").display());
     let options = StoreOptions { url, notify: Notify::PollOnly, ..StoreOptions::default() };
     migrate(&options).await.unwrap();
     let store = Store::connect(&options).await.unwrap();
     outboxd_client::standalone::publish(&options.url, "outbox", 1 << 20, vec![NewMessage::from_json(TOPIC, "{}")])
         .await
         .unwrap();
-    let filler = disk.0.path().join("filler");
-    let _ = std::fs::write(&filler, vec![0u8; 4 << 20]);
+    disk.fill();
 
     let Err(StoreError::Unavailable(text)) = store.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await else {
         panic!("the disk is not full")
     };
-    std::fs::remove_file(&filler).unwrap();
+    disk.clear();
 
     assert!(text.contains("disk is full") || text.contains("disk may be full"), "{text}");
     assert_eq!(store.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims.len(), 1);
-}
-
-/// A disk of two megabytes in memory.
-struct SmallDisk(tempfile::TempDir);
-
-impl SmallDisk {
-    fn new() -> Option<Self> {
-        let folder = tempfile::tempdir().ok()?;
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", "size=2m", "tmpfs"]).arg(folder.path()).output();
-        mounted.is_ok_and(|output| output.status.success()).then_some(SmallDisk(folder))
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg("-l").arg(self.0.path()).output();
-    }
 }
 
 #[tokio::test]

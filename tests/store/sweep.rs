@@ -11,12 +11,13 @@ use outboxd_store::{Finished, Notify, Selection, Store, StoreError, StoreOptions
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::{Fashion, Proxy};
+use outboxd_test_support::setting;
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, held, lane, retry, settlement};
-use crate::sqlite_calls::{CALLS, SqliteCalls};
 
-/// The bytes between two cuts; the place of the first is random.
-const BYTES_A_STEP: u64 = 101;
+/// The bytes between two cuts of a request and of a reply, unless `OUTBOXD_SWEEP_BYTES` sets both. Requests are mostly SQL
+/// text, in which one place is like the next.
+const BYTES_A_STEP: (u64, u64) = (701, 89);
 /// More steps than any operation has.
 const STEPS_MAX: u64 = 1_000;
 /// The time that has passed since a lease began when it is renewed.
@@ -211,28 +212,29 @@ async fn on_mysql_an_operation_cut_off_anywhere_is_done_or_not_and_a_second_try_
 
 async fn cut_everywhere(store: &TestStore, proxy: &Proxy, url: String) {
     let by = StoreOptions { url, notify: Notify::PollOnly, ..store.options.clone() };
-    let first = fastrand::u64(..BYTES_A_STEP);
-    let after_bytes = |step: u64| first + step * BYTES_A_STEP;
+    let (of_requests, of_replies) = setting("OUTBOXD_SWEEP_BYTES").map_or(BYTES_A_STEP, |bytes| (bytes, bytes));
 
     let mut told = Told::default();
     for operation in OPERATIONS {
-        for fashion in [
-            |after_bytes| Fashion::SwallowRequests { after_bytes },
-            |after_bytes| Fashion::SwallowReplies { after_bytes },
-        ] {
+        let requests: fn(u64) -> Fashion = |after_bytes| Fashion::SwallowRequests { after_bytes };
+        let replies: fn(u64) -> Fashion = |after_bytes| Fashion::SwallowReplies { after_bytes };
+        for (fashion, bytes) in [(requests, of_requests), (replies, of_replies)] {
             let disturb = |step: Option<u64>| {
-                proxy.behave(step.map_or(Fashion::Forward, |step| fashion(after_bytes(step))));
+                proxy.behave(step.map_or(Fashion::Forward, |step| fashion(bytes / 2 + step * bytes)));
                 false
             };
             sweep(store, &by, operation, disturb, &mut told).await;
         }
     }
-    println!("from byte {first}: {told:?}");
+    println!("{told:?}");
     assert!(told.undone > 0 && told.done > 0, "{told:?}");
 }
 
+#[cfg(target_os = "linux")]
 #[tokio::test]
 async fn on_sqlite_an_operation_whose_system_calls_fail_is_done_or_not_and_a_second_try_ends_it() {
+    use crate::sqlite_calls::{CALLS, SqliteCalls};
+
     let store = TestStore::sqlite().await;
     let calls = SqliteCalls::replace(store.options.url.trim_start_matches("sqlite:"));
 

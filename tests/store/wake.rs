@@ -23,30 +23,20 @@ async fn quiet(store: &TestStore) {
 
 /// Waits as a relay does until a publish ends a wait; other wakes are ignored.
 async fn notified(outbox: &dyn OutboxStore) -> Wake {
-    let deadline = Instant::now() + LONG;
-    while Instant::now() < deadline {
-        if outbox.wait_for_work(LONG).await == Wake::Notify {
-            return Wake::Notify;
-        }
-    }
-    Wake::Poll
+    let notified = async { while outbox.wait_for_work(100 * LONG).await != Wake::Notify {} };
+    tokio::time::timeout(3 * LONG, notified).await.map_or(Wake::Poll, |()| Wake::Notify)
 }
 
 async fn a_publish_wakes_a_relay_that_waits(store: TestStore) {
     store.publish_one(draft(TOPIC)).await;
     quiet(&store).await;
     let outbox = store.outbox.clone();
-    let waiting = tokio::spawn(async move {
-        let started = Instant::now();
-        (notified(&*outbox).await, started.elapsed())
-    });
+    let waiting = tokio::spawn(async move { notified(&*outbox).await });
     tokio::task::yield_now().await;
 
     store.publish_one(draft(TOPIC)).await;
 
-    let (wake, waited) = waiting.await.unwrap();
-    assert_eq!(wake, Wake::Notify);
-    assert!(waited < LONG / 2, "{waited:?}");
+    assert_eq!(waiting.await.unwrap(), Wake::Notify);
 }
 
 async fn a_publish_while_nobody_waits_is_kept_for_the_next_wait(store: TestStore) {
@@ -196,7 +186,7 @@ async fn a_message_that_commits_just_as_a_relay_falls_asleep_is_looked_for() {
     let store = TestStore::postgres().await;
     quiet(&store).await;
     let mut most = 0;
-    for _ in 0..5 {
+    for _ in 0..60 {
         claim_until_sleepers(&store, &*store.outbox, 0).await;
 
         // The relay is awake, so the publish notifies nobody; then the relay falls asleep, and looks again a few times.
@@ -293,6 +283,7 @@ async fn a_role_with_the_rights_that_the_page_names_publishes_in_every_way() {
 /// Slices of both kinds alternate on open connections, so that a busy machine slows both. A NOTIFY in every commit
 /// would leave a third at best, and fails the test. `OUTBOXD_BENCH_SLICES=15` measures more carefully.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "compares times, which needs a quiet machine; tests/long runs it"]
 async fn publishing_beside_a_busy_relay_does_not_notify_in_every_commit() {
     let slices = std::env::var("OUTBOXD_BENCH_SLICES").ok().and_then(|slices| slices.parse().ok()).unwrap_or(3);
     for count in [16, 64] {

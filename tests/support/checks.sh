@@ -1,56 +1,98 @@
 # shellcheck shell=bash
-# The functions that tests/quick, tests/all and tests/long share. They source this file in the repository's folder, and
-# end with `conclude`.
+# The functions that tests/core, tests/all and tests/long share. They source this file in the repository's folder, and
+# end with `conclude`. It must work with bash 3, which macOS has.
 
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$HOME/.cache/outboxd/target}"
-export RUSTC_WORKSPACE_WRAPPER="$PWD/tests/support/linted"
-# Tests spend most of their time waiting, so more threads than cores are useful.
-export RUST_TEST_THREADS="${RUST_TEST_THREADS:-$(($(nproc) * 2))}"
-summary=()
-failures=''
-failed=0
+# Many tests wait for a timeout or a server, so more threads than cores are useful.
+export RUST_TEST_THREADS="${RUST_TEST_THREADS:-$(($(getconf _NPROCESSORS_ONLN) * 2))}"
+# Nothing may be written into the clone.
+export PYTHONDONTWRITEBYTECODE=1 RUFF_NO_CACHE=true
 
-# A disk that stands still for seconds fails tests that expect an answer in time. Temporary files are therefore in
+# A disk that stands still for seconds fails tests that expect a response in time. Temporary files are therefore in
 # memory, if there is room for them and programs may be run from there.
 if [ -z "${TMPDIR:-}" ] && [ "$(df -k /dev/shm 2>/dev/null | awk 'END { print int($4 / 1000000) }')" -ge 8 ] &&
     ! grep -q ' /dev/shm .*noexec' /proc/mounts; then
     export TMPDIR=/dev/shm
 fi
 
-# check NAME COMMAND…: runs the command and prints its duration; a failure does not stop the script.
+# What the conclusion reports is collected in files, which a nested script adds to as well.
+if [ -z "${OUTBOXD_TEST_REPORT:-}" ]; then
+    mkdir -p "$CARGO_TARGET_DIR"
+    OUTBOXD_TEST_REPORT="$(mktemp -d "$CARGO_TARGET_DIR/report-XXXXXX")"
+    touch "$OUTBOXD_TEST_REPORT"/{steps,failed,skipped}
+    export OUTBOXD_TEST_REPORT
+    is_outermost=1
+fi
+report="$OUTBOXD_TEST_REPORT"
+failed=0
+
+# The same commit then gets the same random cases.
+fix_seeds() {
+    export PROPTEST_RNG_SEED=1 OUTBOXD_MUTATIONS_SEED=1 OUTBOXD_CHAOS_SEED=1
+}
+
+# install_missing PROGRAM=PACKAGE…: as root on Debian, installs the package of each missing program. PROGRAM is a name or
+# a pattern of paths. Anywhere else, the tests that need one are skipped.
+install_missing() {
+    local pair missing=''
+    for pair in "$@"; do
+        PATH="$PATH:/usr/sbin" type -P "${pair%=*}" >/dev/null || compgen -G "/${pair%=*}" >/dev/null || missing+=" ${pair#*=}"
+    done
+    # shellcheck disable=SC2086 # One word for each package.
+    [ -z "$missing" ] || [ "$(id -u)" != 0 ] || ! type -P apt-get >/dev/null || tests/apt $missing
+}
+
+# check NAME COMMAND…: runs the command and records its duration. A failure does not stop the script.
 check() {
     local name="$1" start=$SECONDS result=ok
     shift
-    printf '\n== %s: %s\n' "$name" "$*"
+    printf '\n== %s\n' "$name"
     if ! "$@"; then
         result=FAILED
         failed=1
     fi
-    summary+=("$(printf '%-7s %4ds  %s' "$result" $((SECONDS - start)) "$name")")
+    printf '%-7s %4ds  %s\n' "$result" $((SECONDS - start)) "$name" >>"$report/steps"
 }
 
-# tested ARGUMENTS…: runs `cargo test`, and keeps the first panics for the summary, since a log may be cut to its end.
+# tested ARGUMENTS…: runs `cargo test` on the workspace or a --package, and prints the failures and the counts. A failed run keeps the whole output.
 tested() {
-    local log status=0
-    log="$(mktemp)"
-    cargo test --locked --workspace --no-fail-fast "$@" | tee "$log" || status=$?
-    [ $status = 0 ] || failures+="$(grep -a -m 5 -A 2 ' panicked at ' "$log" | cut -c 1-200)"$'\n'
-    rm "$log"
-    return $status
+    local log status scope=--workspace
+    [ "$1" != --package ] || scope=
+    log="$(mktemp "$report/cargo-test-XXXXXX")"
+    cargo test --locked $scope --no-fail-fast "$@" 2>&1 </dev/null | tee "$log" |
+        { grep -a --line-buffered -E '^ +Compiling outboxd|has been running for over' || true; } && status=0 || status=$?
+    awk -v status=$status -v report="$report" -f tests/support/results.awk "$log"
 }
 
+# with_tools 'NAME…' COMMAND…: runs the command, or skips it if tests/install-tools can't install these tools.
+with_tools() {
+    # shellcheck disable=SC2086 # One word for each tool.
+    if tests/install-tools $1; then
+        "${@:2}"
+    else
+        echo "the tools of \`${*:2}\`: run \`tests/install-tools $1\` to see why they can't be installed" >>"$report/skipped"
+    fi
+}
+
+# with_program NAME COMMAND…: runs the command, or skips it if that program is missing.
+with_program() {
+    if type -P "$1" >/dev/null; then "${@:2}"; else echo "$1: install it" >>"$report/skipped"; fi
+}
+
+# Prints the steps, failed tests and skipped tests, and exits. In CI, a skipped test is a failure.
 conclude() {
+    [ -z "${CI:-}" ] || [ ! -s "$report/skipped" ] || failed=1
+    [ -n "${is_outermost:-}" ] || exit $failed
     printf '\n'
-    printf '%s\n' "${summary[@]}"
+    cat "$report/steps"
     printf '%-7s %4ds  %s\n' "$([ $failed = 0 ] && echo ok || echo FAILED)" $SECONDS 'in all'
-    printf '%s' "$failures"
+    [ ! -s "$report/failed" ] || { printf '\nFailed tests (their output is in %s):\n' "$report" && head -n 60 "$report/failed"; }
+    if [ -s "$report/skipped" ]; then
+        printf '\nSkipped tests, and what they need%s:\n' "${CI:+ (CI may skip none)}"
+        sort "$report/skipped" | uniq -c | sort -rn
+    else
+        printf '\nNothing was skipped.\n'
+    fi
+    [ $failed != 0 ] || rm -r "$report"
     exit $failed
-}
-
-formatted() {
-    local manifest
-    cargo fmt --all --check || return 1
-    for manifest in plugins/*/Cargo.toml tests/guests/Cargo.toml; do
-        cargo fmt --all --check --manifest-path "$manifest" || return 1
-    done
 }

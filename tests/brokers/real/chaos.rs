@@ -11,8 +11,8 @@ use outboxd_test_support::wait_for;
 use serde_json::Value;
 
 use crate::servers::Peer;
-use crate::shop::{MANIFEST, numbered};
-use crate::stage::{PATIENCE, RelayProcess, Stage};
+use crate::shop::{MANIFEST, Shop as _, numbered};
+use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 
 /// The messages that each fault meets.
 const MESSAGES: usize = 400;
@@ -31,7 +31,7 @@ pub enum Fault {
 
 pub fn with_kills(protocol: Protocol) {
     use Fault::*;
-    let Some(peer) = Peer::start(protocol) else { return };
+    let peer = Peer::start(protocol);
     let faults = [Cut, SwallowedConfirmations, Silence, KilledRelay, KilledBroker];
     with_faults(&format!("{protocol:?}").to_lowercase(), &peer, &peer.proxy(), &faults);
 }

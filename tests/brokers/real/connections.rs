@@ -8,7 +8,7 @@ use outboxd_core::connection::BROKER_AGE_MAX;
 
 use crate::servers::programs::redis_cli;
 use crate::servers::{Peer, message, route};
-use crate::stage::PATIENCE;
+use outboxd_test_support::stage::PATIENCE;
 
 /// The longest time that the relay may take to notice a change.
 pub const NOTICED_WITHIN: Duration = Duration::from_secs(11);
@@ -72,7 +72,7 @@ pub async fn an_old_connection_is_replaced_without_a_failed_send(peer: &Peer) {
 
 #[tokio::test]
 async fn a_new_password_replaces_the_connection_once_the_broker_accepts_it() {
-    let Some(peer) = Peer::start(Protocol::Redis) else { return };
+    let peer = Peer::start(Protocol::Redis);
     let route = route(&peer.url());
     let brokers = brokers(&route);
     let clients = || redis_cli(peer.port, "CLIENT LIST");

@@ -6,7 +6,8 @@ use outboxd_test_support::wait_for;
 use rdkafka::types::RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED;
 
 use crate::servers::Peer;
-use crate::stage::{PATIENCE, Stage};
+use crate::shop::Shop as _;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 pub fn a_message_arrives_with_its_id_key_and_headers(peer: &Peer) {
     let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
@@ -62,7 +63,7 @@ pub fn a_cut_between_send_and_confirmation_repeats_the_id_at_most(peer: &Peer) {
 pub fn a_message_without_the_right_waits_and_others_pass(peer: &Peer) {
     let (forbidden, words) = match peer.protocol {
         Protocol::Kafka => {
-            peer.mock().cluster().topic_error("forbidden", RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED).unwrap();
+            peer.mock().topic_error("forbidden", RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED);
             ("forbidden", "authorization failed")
         }
         Protocol::Amqp => ("amq.fanout/any", "ACCESS_REFUSED"),

@@ -4,8 +4,8 @@ use outboxd::brokers::Protocol;
 use serde_json::{Value, json};
 
 use crate::servers::{Peer, Stored};
-use crate::shop::MANIFEST;
-use crate::stage::Stage;
+use crate::shop::{MANIFEST, Shop as _};
+use outboxd_test_support::stage::Stage;
 
 const PAYLOAD: &str = r#"{"order": 7}"#;
 

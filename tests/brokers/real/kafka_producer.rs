@@ -13,14 +13,15 @@ use rdkafka::types::RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS;
 
 use super::connections::{NOTICED_WITHIN, advance, brokers, deliver, deliver_until, set_password};
 use super::logins;
-use crate::servers::daemon::certificate;
 use crate::servers::programs::PASSWORD;
 use crate::servers::{Peer, message, route};
-use crate::stage::Stage;
+use crate::shop::Shop as _;
+use outboxd_test_support::daemon::certificate;
+use outboxd_test_support::stage::Stage;
 
 #[test]
 fn each_codec_compresses_a_record() {
-    let Some(peer) = Peer::start(Kafka) else { return };
+    let peer = Peer::start(Kafka);
     let (topic, proxy) = (peer.destination(), peer.proxy());
     let payload = format!("{:?}", "x".repeat(200_000));
     proxy.behave(Fashion::SwallowRequests { after_bytes: 50_000 });
@@ -50,23 +51,23 @@ fn requests_carry_the_client_id() {
 
 #[tokio::test]
 async fn a_slow_cluster_has_the_configured_time_to_connect() {
-    let Some(peer) = Peer::start(Kafka) else { return };
+    let peer = Peer::start(Kafka);
     let mut route = route(&peer.url());
     route.options.timeout = Duration::from_secs(120);
     // Connecting takes at least two round trips.
-    peer.mock().cluster().broker_round_trip_time(1, Duration::from_millis(2600)).unwrap();
+    peer.mock().broker_round_trip_time(1, Duration::from_millis(2600));
 
     assert_eq!(connect(&route).await.err(), None);
 }
 
 #[tokio::test]
 async fn partitions_without_a_leader_hold_up_one_send_and_no_other_partition() {
-    let Some(peer) = Peer::start(Kafka) else { return };
-    let (cluster, mut route) = (peer.mock().cluster(), route(&peer.url()));
+    let peer = Peer::start(Kafka);
+    let (cluster, mut route) = (peer.mock(), route(&peer.url()));
     route.options.timeout = Duration::from_secs(60);
-    cluster.create_topic("orders", 6, 1).unwrap();
+    cluster.create_topic("orders", 6, 1);
     // The mock crashes when a newer response has to name a leader that does not exist.
-    cluster.apiversion(Produce, Some(0), Some(7)).unwrap();
+    cluster.limit_version(Produce, 7);
     let connection = connect(&route).await.unwrap();
     let keyed = |length: usize| Outgoing {
         key: Some("ük".chars().cycle().take(length).collect()),
@@ -80,7 +81,8 @@ async fn partitions_without_a_leader_hold_up_one_send_and_no_other_partition() {
     let stored = peer.read("orders");
     let partition_of = |n: usize| stored.iter().find(|one| one.id == n.to_string()).unwrap().more["partition"].clone();
     let (failing, healthy): (Vec<_>, Vec<_>) = (0..40).partition(|n| partition_of(*n) == 1 || partition_of(*n) == 4);
-    let set_leader = |leader| [1, 4].map(|partition| cluster.partition_leader("orders", partition, leader).unwrap());
+    let set_leader =
+        |leader| [1, 4].into_iter().for_each(|partition| cluster.partition_leader("orders", partition, leader));
 
     set_leader(None);
     connection.check().await.unwrap();
@@ -102,11 +104,11 @@ async fn partitions_without_a_leader_hold_up_one_send_and_no_other_partition() {
 
 #[tokio::test]
 async fn a_producer_is_replaced_after_five_minutes_without_an_acknowledgement() {
-    let Some(peer) = Peer::start(Kafka) else { return };
+    let peer = Peer::start(Kafka);
     let (topic, mut route) = (peer.destination(), route(&peer.url()));
     route.options.timeout = Duration::from_secs(1);
     let connection = connect(&route).await.unwrap();
-    peer.mock().cluster().request_errors(Produce, &[RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS; 1000]);
+    peer.mock().request_errors(Produce, &[RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS; 1000]);
     assert_eq!(connection.send(&message(&topic, 1)).await.unwrap_err().kind(), "unknown");
 
     advance(Duration::from_secs(240)).await;
@@ -118,7 +120,7 @@ async fn a_producer_is_replaced_after_five_minutes_without_an_acknowledgement() 
 
 #[tokio::test]
 async fn a_new_password_replaces_the_producer() {
-    let Some(peer) = Peer::start(Kafka) else { return };
+    let peer = Peer::start(Kafka);
     let (topic, (_front, url)) = (peer.destination(), logins::secured(&peer, "good.pem"));
     let (mut route, identity) = (route(&url), (certificate("good.pem"), certificate("loopback.key")));
     route.options.tls = Some(TlsFiles { ca: Some(certificate("ca.pem")), identity: Some(identity) });

@@ -3,16 +3,17 @@
 use outboxd::brokers::Protocol;
 
 use crate::servers::Peer;
-use crate::servers::daemon::{Daemon, certificate};
 use crate::servers::programs::{self, PASSWORD};
-use crate::stage::Stage;
+use crate::shop::Shop as _;
+use outboxd_test_support::daemon::{Daemon, certificate};
+use outboxd_test_support::stage::Stage;
 
 /// A port with TLS, and its URL. NATS begins TLS within its protocol, so it gets a server of its own.
 pub fn secured(peer: &Peer, certificate: &str) -> (Daemon, String) {
     let daemon = match peer.protocol {
         Protocol::Nats => {
             let tls = format!("cert_file: {certificate:?}, key_file: loopback.key, ca_file: ca.pem, verify: true");
-            programs::nats(&format!("{}tls {{ {tls} }}", programs::nats_users())).expect("it is installed")
+            programs::nats(&format!("{}tls {{ {tls} }}", programs::nats_users()))
         }
         Protocol::Kafka => {
             let front = programs::front(peer.port, certificate, &format!("shop {PASSWORD}"));

@@ -45,7 +45,7 @@ macro_rules! as_every_broker {
     ($protocol:expr, $($module:ident::$behaviour:ident),*) => {
         $(#[test]
         fn $behaviour() {
-            let Some(peer) = crate::servers::Peer::shared($protocol) else { return };
+            let peer = crate::servers::Peer::shared($protocol);
             super::$module::$behaviour(&peer);
         })*
     };

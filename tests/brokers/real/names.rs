@@ -4,11 +4,13 @@ use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 use outboxd::brokers::Protocol::{Kafka, Redis};
-use outboxd_test_support::{skip, wait_for};
+use outboxd_test_support::tools::unshare;
+use outboxd_test_support::wait_for;
 
 use crate::servers::programs::redis_cli;
 use crate::servers::{Peer, Server, programs};
-use crate::stage::{PATIENCE, Stage};
+use crate::shop::Shop as _;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 /// Writes over the file without emptying it, so that no lookup misses the name and asks a name server.
 fn point_name_at(stage: &Stage, addresses: &[&str]) {
@@ -17,38 +19,23 @@ fn point_name_at(stage: &Stage, addresses: &[&str]) {
     hosts.and_then(|mut hosts| hosts.write_all(lines.as_bytes())).expect("the hosts file is written");
 }
 
-/// An outboxd command that reads the stage's hosts file. None if this machine allows no mount namespace.
-fn with_hosts(stage: &Stage, command: &str) -> Option<Command> {
-    let unshare = || {
-        let mut shell = Command::new("unshare");
-        shell.args([
-            "--user",
-            "--map-root-user",
-            "--mount",
-            "sh",
-            "-c",
-            "mount --bind hosts /etc/hosts && exec \"$@\"",
-        ]);
-        shell.arg("sh").current_dir(stage.path()).stdin(Stdio::null()).env_remove("DATABASE_URL");
-        shell
-    };
-    if !unshare().arg("true").status().is_ok_and(|status| status.success()) {
-        skip("no mount namespace can be made here");
-        return None;
-    }
-    let (outboxd, mut shell) = (stage.command(&[command]), unshare());
+/// An outboxd command that reads the stage's hosts file.
+fn with_hosts(stage: &Stage, command: &str) -> Command {
+    let (outboxd, mut shell) = (stage.command(&[command]), unshare(&["--user", "--map-root-user", "--mount"]));
+    shell.args(["sh", "-c", "mount --bind hosts /etc/hosts && exec \"$@\"", "sh"]);
+    shell.current_dir(stage.path()).stdin(Stdio::null()).env_remove("DATABASE_URL");
     shell.arg(outboxd.get_program()).args(outboxd.get_args());
     shell.envs(outboxd.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    Some(shell)
+    shell
 }
 
 /// librdkafka tries the addresses in a random order, and reports that all brokers are down after the first.
 #[test]
 fn kafka_is_found_at_one_of_several_addresses() {
-    let Some(peer) = Peer::start(Kafka) else { return };
+    let peer = Peer::start(Kafka);
     let stage = Stage::sending_to(&format!("kafka://broker.test:{}", peer.port), "timeout = \"20s\"");
     point_name_at(&stage, &["127.0.0.1", "127.0.0.2", "127.0.0.3"]);
-    let Some(mut doctor) = with_hosts(&stage, "doctor") else { return };
+    let mut doctor = with_hosts(&stage, "doctor");
 
     for _ in 0..4 {
         let said = String::from_utf8(doctor.output().unwrap().stdout).unwrap();
@@ -59,11 +46,11 @@ fn kafka_is_found_at_one_of_several_addresses() {
 
 #[test]
 fn the_connection_follows_a_name_although_the_old_address_still_works() {
-    let Some(server) = programs::redis("bind 127.0.0.1 127.0.0.2") else { return };
-    let Some(peer) = Peer::of(Redis, Server::Other(server)) else { return };
+    let server = programs::redis("bind 127.0.0.1 127.0.0.2");
+    let peer = Peer::of(Redis, Server::Other(server));
     let stage = Stage::sending_to(&peer.url().replace("127.0.0.1", "broker.test"), "");
     point_name_at(&stage, &["127.0.0.1"]);
-    let Some(run) = with_hosts(&stage, "run") else { return };
+    let run = with_hosts(&stage, "run");
     let _relay = stage.spawn(run);
     stage.deliver("orders");
 
@@ -80,10 +67,10 @@ fn the_connection_follows_a_name_although_the_old_address_still_works() {
 
 #[test]
 fn a_dual_stack_name_works_with_one_family_allowed() {
-    let Some(peer) = Peer::start(Redis) else { return };
+    let peer = Peer::start(Redis);
     let stage = Stage::sending_to(&peer.url().replace("127.0.0.1", "broker.test"), "");
     point_name_at(&stage, &["::1", "127.0.0.1"]);
-    let Some(run) = with_hosts(&stage, "run") else { return };
+    let run = with_hosts(&stage, "run");
 
     let _relay = stage.spawn(run);
 

@@ -3,25 +3,26 @@ use outboxd::brokers::{Outgoing, connect};
 
 use super::{each, logins};
 use crate::servers::{Peer, Server, message, programs, route};
-use crate::stage::Stage;
+use crate::shop::Shop as _;
+use outboxd_test_support::stage::Stage;
 
 super::as_every_broker!(Nats);
 
 #[test]
 fn a_message_waits_for_its_stream() {
-    let Some(peer) = Peer::start(Nats) else { return };
+    let peer = Peer::start(Nats);
     each::a_message_waits_for_its_destination(&peer, "no stream takes", |stream| peer.create(stream));
 }
 
 #[test]
 fn a_message_that_is_too_large_dies_alone() {
-    let Some(peer) = Peer::start(Nats) else { return };
+    let peer = Peer::start(Nats);
     each::a_message_that_is_too_large_dies_alone(&peer, "", "exceeds maximum");
 }
 
 #[tokio::test]
 async fn a_duplicate_is_dropped_although_other_headers_mention_the_ids_name() {
-    let Some(peer) = Peer::start(Nats) else { return };
+    let peer = Peer::start(Nats);
     let (stream, connection) = (peer.destination(), connect(&route(&peer.url())).await.unwrap());
     let headers = [("Nats-Msg-Id", "own"), ("X-Nats-Msg-Id", "1"), ("note", "see Nats-Msg-Id")];
     let headers = Vec::from(headers.map(|(name, value)| (name.to_owned(), value.to_owned())));
@@ -38,8 +39,8 @@ async fn a_duplicate_is_dropped_although_other_headers_mention_the_ids_name() {
 
 #[tokio::test]
 async fn a_missing_permission_for_replies_is_named_at_each_send() {
-    let Some(server) = programs::nats(&programs::nats_users().replace("_INBOX.>", "elsewhere.>")) else { return };
-    let Some(peer) = Peer::of(Nats, Server::Other(server)) else { return };
+    let server = programs::nats(&programs::nats_users().replace("_INBOX.>", "elsewhere.>"));
+    let peer = Peer::of(Nats, Server::Other(server));
     let (stream, connection) = (peer.destination(), connect(&route(&peer.url())).await.unwrap());
 
     for id in 0..2 {
@@ -52,8 +53,8 @@ async fn a_missing_permission_for_replies_is_named_at_each_send() {
 
 #[test]
 fn acknowledgements_arrive_under_the_inbox_prefix() {
-    let Some(server) = programs::nats(&programs::nats_users().replace("_INBOX.>", "replies.shop.>")) else { return };
-    let Some(peer) = Peer::of(Nats, Server::Other(server)) else { return };
+    let server = programs::nats(&programs::nats_users().replace("_INBOX.>", "replies.shop.>"));
+    let peer = Peer::of(Nats, Server::Other(server));
     let stage = Stage::sending_to(&peer.url(), "inbox_prefix = \"replies.shop\"");
 
     let _relay = stage.relay();
@@ -64,7 +65,7 @@ fn acknowledgements_arrive_under_the_inbox_prefix() {
 /// Like a server with `handshake_first`, the proxy says nothing before the handshake.
 #[test]
 fn tls_can_come_before_the_greeting() {
-    let Some(peer) = Peer::start(Nats) else { return };
+    let peer = Peer::start(Nats);
     let front = programs::front(peer.port, "good.pem", "");
     let keys = format!("{}timeout = \"5s\"\n", logins::tls_keys());
     let stage = Stage::sending_to(&peer.url_at(front.port), &keys);
@@ -82,7 +83,7 @@ fn tokens_and_nkeys_log_in() {
     let seed = "SUAAAAICAMCAKBQHBAEQUCYMBUHA6EARCIJRIFIWC4MBSGQ3DQOR4H776Y";
     let user = "users: [{ nkey: UAB2CB576PHBBPQ5ODORRZ2LYCMWPZGWGCN2KDK7DXOIMZASKUY3RLKK }]";
     for (key, secret, known) in [("token", "a-token", "token: \"a-token\""), ("nkey", seed, user)] {
-        let Some(server) = programs::nats(&format!("authorization {{ {known} }}")) else { return };
+        let server = programs::nats(&format!("authorization {{ {known} }}"));
         let url = format!("nats://127.0.0.1:{}", server.port);
         let stage = Stage::sending_to(&url, "");
         stage.wait_for_finding("fail", "the login is refused");

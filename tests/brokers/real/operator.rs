@@ -5,12 +5,13 @@ use serde_json::{Value, json};
 
 use crate::servers::Peer;
 use crate::servers::programs::PASSWORD;
-use crate::shop::{MANIFEST, get};
-use crate::stage::Stage;
+use crate::shop::{MANIFEST, Shop as _, get};
+use outboxd_test_support::process::SIGHUP;
+use outboxd_test_support::stage::Stage;
 
 #[test]
 fn an_outage_shows_everywhere_and_its_messages_arrive_afterwards() {
-    let Some(peer) = Peer::start(Redis) else { return };
+    let peer = Peer::start(Redis);
     let stage = Stage::sending_to(&peer.url(), "");
     peer.kill();
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
@@ -34,7 +35,7 @@ fn an_outage_shows_everywhere_and_its_messages_arrive_afterwards() {
 
 #[test]
 fn a_destination_needs_the_manifests_grant_and_the_operators() {
-    let Some(peer) = Peer::start(Redis) else { return };
+    let peer = Peer::start(Redis);
     let stage = Stage::sending_to(&peer.url(), "destinations = [\"orders.a\", \"orders-b\"]");
     stage.manifest(&MANIFEST.replace("events = [\"*\"]", "events = [\"orders.*\"]"));
     let _relay = stage.relay();
@@ -48,7 +49,7 @@ fn a_destination_needs_the_manifests_grant_and_the_operators() {
 
 #[test]
 fn sighup_brings_a_new_password() {
-    let Some(peer) = Peer::start(Redis) else { return };
+    let peer = Peer::start(Redis);
     let stage = Stage::sending_to(&peer.url(), "password = { file = \"password\" }");
     std::fs::write(stage.path().join("password"), "old").unwrap();
     let (relay, id) = (stage.relay(), stage.publish("orders", "{}"));
@@ -56,14 +57,14 @@ fn sighup_brings_a_new_password() {
 
     std::fs::write(stage.path().join("rotated"), PASSWORD).unwrap();
     stage.broker(&peer.url(), "password = { file = \"rotated\" }");
-    relay.signal("-HUP");
+    relay.signal(SIGHUP);
 
     stage.wait_until(&id, "delivered");
 }
 
 #[test]
 fn a_new_connection_reads_the_file_with_the_password_or_url_again() {
-    let Some(peer) = Peer::start(Redis) else { return };
+    let peer = Peer::start(Redis);
     let (url, file) = (peer.url(), "{ file = \"secret\" }");
     for (keys, secret) in
         [(format!("url = {url:?}\npassword = {file}"), PASSWORD), (format!("url = {file}"), url.as_str())]
@@ -82,7 +83,7 @@ fn a_new_connection_reads_the_file_with_the_password_or_url_again() {
 
 #[test]
 fn invoke_sends_and_prints_the_message() {
-    let Some(peer) = Peer::start(Redis) else { return };
+    let peer = Peer::start(Redis);
     let stage = Stage::sending_to(&peer.url(), "");
     let invoke = ["plugin", "invoke", "plugins/events.toml", "--topic", "orders", "--key", "k", "--payload", "[1]"];
 

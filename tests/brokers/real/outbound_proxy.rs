@@ -6,16 +6,17 @@ use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::tools::tool;
 use outboxd_test_support::wait_for;
 
-use crate::servers::daemon::{Daemon, certificate};
-use crate::stage::{PATIENCE, Stage};
+use crate::shop::Shop as _;
+use outboxd_test_support::daemon::{Daemon, certificate};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const PASSWORD: &str = "s3cretCanary";
 
-fn tinyproxy(settings: &str) -> Option<Daemon> {
-    let program = tool("tinyproxy")?.canonicalize().expect("a folder").join("tinyproxy");
+fn tinyproxy(settings: &str) -> Daemon {
+    let program = tool("tinyproxy").join("tinyproxy");
     let settings =
         format!("Listen 127.0.0.1\nPort {{port}}\nLogLevel Connect\nBasicAuth shop {PASSWORD}\n{settings}\n");
-    Some(Daemon::new(program, "-d -c proxy.conf").file("proxy.conf", &settings).started())
+    Daemon::new(program, "-d -c proxy.conf").file("proxy.conf", &settings).started()
 }
 
 fn login(proxy: &Daemon) -> String {
@@ -35,7 +36,7 @@ fn posting_to(url: &str, networks: &str, settings: &str) -> Stage {
 
 #[test]
 fn a_name_is_checked_and_the_proxy_gets_its_address() {
-    let (Some(proxy), target) = (tinyproxy(""), Receiver::start()) else { return };
+    let (proxy, target) = (tinyproxy(""), Receiver::start());
     let (url, settings) =
         (target.url("/hook").replace("127.0.0.1", "localhost"), format!("[proxy]\nurl = {:?}", login(&proxy)));
     let (allowed, denied) = (posting_to(&url, "'127.0.0.0/8'", &settings), posting_to(&url, "", &settings));
@@ -58,7 +59,7 @@ fn a_name_is_checked_and_the_proxy_gets_its_address() {
 
 #[test]
 fn tls_runs_through_the_tunnel_and_the_certificate_is_verified() {
-    let (Some(proxy), target) = (tinyproxy(""), Receiver::start()) else { return };
+    let (proxy, target) = (tinyproxy(""), Receiver::start());
     for (name, error) in [("good.pem", None), ("expired.pem", Some("it expired on"))] {
         let arguments = format!("front.py {{port}} {} {name}", target.address().port());
         let script = include_str!("../servers/front.py").replace("CERT_REQUIRED", "CERT_NONE");
@@ -80,7 +81,7 @@ fn tls_runs_through_the_tunnel_and_the_certificate_is_verified() {
 #[test]
 fn a_delegated_name_goes_to_the_proxy_unresolved_and_a_refusal_is_retried() {
     // The filter refuses every host before the proxy looks it up.
-    let Some(proxy) = tinyproxy("Filter \"/dev/null\"\nFilterDefaultDeny Yes") else { return };
+    let proxy = tinyproxy("Filter \"/dev/null\"\nFilterDefaultDeny Yes");
     let settings = format!("[proxy]\nurl = {:?}\nresolve = 'proxy'", login(&proxy));
     let stage = posting_to("https://hooks.invalid/hook", "", &settings);
     let _relay = stage.relay();
@@ -92,7 +93,7 @@ fn a_delegated_name_goes_to_the_proxy_unresolved_and_a_refusal_is_retried() {
 
 #[test]
 fn an_exception_is_reached_directly() {
-    let (Some(proxy), target) = (tinyproxy(""), Receiver::start()) else { return };
+    let (proxy, target) = (tinyproxy(""), Receiver::start());
     let stage = posting_to(&target.url("/hook"), "", "[proxy]\nfrom_environment = true");
     let _relay = stage.relay_in(&[("http_proxy", &login(&proxy)), ("no_proxy", "127.0.0.0/8")]);
 
@@ -103,7 +104,7 @@ fn an_exception_is_reached_directly() {
 
 #[test]
 fn a_message_outlasts_missing_credentials_a_wrong_password_and_an_outage() {
-    let (Some(proxy), target) = (tinyproxy(""), Receiver::start()) else { return };
+    let (proxy, target) = (tinyproxy(""), Receiver::start());
     let settings = format!("[proxy]\nurl = '127.0.0.1:{}'", proxy.port);
     let stage = posting_to(&target.url("/hook"), "", &settings);
     stage.wait_for_finding_of("proxy", "fail", "requires credentials (status 407); set user and password in [proxy]");
@@ -126,7 +127,7 @@ fn a_message_outlasts_missing_credentials_a_wrong_password_and_an_outage() {
 
 #[test]
 fn a_proxy_that_accepts_and_closes_uses_no_attempt() {
-    let (Some(proxy), target) = (tinyproxy(""), Receiver::start()) else { return };
+    let (proxy, target) = (tinyproxy(""), Receiver::start());
     proxy.kill();
     let listener = TcpListener::bind(("127.0.0.1", proxy.port)).unwrap();
     listener.set_nonblocking(true).unwrap();
@@ -146,7 +147,7 @@ fn a_proxy_that_accepts_and_closes_uses_no_attempt() {
 
 #[test]
 fn a_token_is_fetched_through_the_proxy() {
-    let (Some(proxy), issuer) = (tinyproxy(""), Receiver::start()) else { return };
+    let (proxy, issuer) = (tinyproxy(""), Receiver::start());
     issuer.answer(|_| Answer::status(200).body(r#"{"access_token": "abc", "token_type": "Bearer"}"#));
     let credential =
         format!("oauth2 = {:?}\nclient_id = 'shop'\nclient_secret = {{ env = 'PATH' }}", issuer.url("/token"));

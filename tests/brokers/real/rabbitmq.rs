@@ -7,26 +7,26 @@ use serde_json::json;
 
 use super::each;
 use crate::servers::{Peer, Server, message, programs, route};
-use crate::shop::{MANIFEST, get};
-use crate::stage::Stage;
+use crate::shop::{MANIFEST, Shop as _, get};
+use outboxd_test_support::stage::Stage;
 
 super::as_every_broker!(Amqp);
 
 #[test]
 fn a_message_waits_for_its_queue() {
-    let Some(peer) = Peer::shared(Amqp) else { return };
+    let peer = Peer::shared(Amqp);
     each::a_message_waits_for_its_destination(&peer, "no queue takes", |queue| peer.create(queue));
 }
 
 #[test]
 fn a_message_that_is_too_large_dies_alone() {
-    let Some(peer) = Peer::shared(Amqp) else { return };
+    let peer = Peer::shared(Amqp);
     each::a_message_that_is_too_large_dies_alone(&peer, "", "message size");
 }
 
 #[test]
 fn a_message_passes_an_exchange_as_persistent_and_no_header_routes_it() {
-    let Some(peer) = Peer::shared(Amqp) else { return };
+    let peer = Peer::shared(Amqp);
     let (stage, queue) = (Stage::sending_to(&peer.url(), ""), peer.destination());
     let topic = format!("amq.topic/{queue}.paid");
     stage.outboxd(&["publish", &topic, "--header", "content-type=a/b", "--header", "CC=x", "--payload", "1"]).ok();
@@ -41,7 +41,7 @@ fn a_message_passes_an_exchange_as_persistent_and_no_header_routes_it() {
 
 #[test]
 fn properties_come_from_the_manifest_and_a_wrong_value_kills_only_its_message() {
-    let Some(peer) = Peer::shared(Amqp) else { return };
+    let peer = Peer::shared(Amqp);
     let (stage, queue) = (Stage::sending_to(&peer.url(), ""), peer.destination());
     let properties = r#"
         "property.content_type" = "application/json"
@@ -68,7 +68,7 @@ fn properties_come_from_the_manifest_and_a_wrong_value_kills_only_its_message() 
 
 #[test]
 fn without_mandatory_an_unroutable_message_is_delivered_but_a_missing_exchange_still_fails() {
-    let Some(peer) = Peer::shared(Amqp) else { return };
+    let peer = Peer::shared(Amqp);
     let stage = Stage::sending_to(&peer.url(), "mandatory = false");
     let _relay = stage.relay();
 
@@ -78,8 +78,8 @@ fn without_mandatory_an_unroutable_message_is_delivered_but_a_missing_exchange_s
 
 #[test]
 fn an_alarm_shows_in_the_doctor_the_status_and_the_error() {
-    let Some(server) = programs::rabbitmq("1000000GB") else { return };
-    let Some(peer) = Peer::of(Amqp, Server::RabbitMq(Arc::new(server))) else { return };
+    let server = programs::rabbitmq("1000000GB");
+    let peer = Peer::of(Amqp, Server::RabbitMq(Arc::new(server)));
     let (stage, alarm) = (Stage::sending_to(&peer.url(), "timeout = \"2s\""), "blocks publishers (low on disk)");
     stage.wait_for_finding("fail", alarm);
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
@@ -94,7 +94,7 @@ fn an_alarm_shows_in_the_doctor_the_status_and_the_error() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_message_gets_its_own_answer_among_unroutable_ones_and_missing_exchanges() {
-    let Some(peer) = Peer::shared(Amqp) else { return };
+    let peer = Peer::shared(Amqp);
     let destinations = [peer.destination(), "no-queue".into(), "orders-no-exchange/key".into()];
     let messages = Vec::from_iter((0..600).map(|n| message(&destinations[n % 3], n)));
     let connection = connect(&route(&peer.url())).await.unwrap();
@@ -109,7 +109,7 @@ async fn a_message_gets_its_own_answer_among_unroutable_ones_and_missing_exchang
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_exchange_does_not_use_up_the_channels() {
-    let Some(peer) = Peer::shared(Amqp) else { return };
+    let peer = Peer::shared(Amqp);
     let (queue, brokers) = (peer.destination(), Brokers::new([("events".into(), route(&peer.url()))]));
     let (broker, astray) = (brokers.get("events").unwrap(), message("orders-no-exchange/key", 0));
 
@@ -124,7 +124,7 @@ async fn a_missing_exchange_does_not_use_up_the_channels() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn headers_of_one_name_all_arrive() {
-    let Some(peer) = Peer::shared(Amqp) else { return };
+    let peer = Peer::shared(Amqp);
     let (queue, connection) = (peer.destination(), connect(&route(&peer.url())).await.unwrap());
     let headers = [("CC", "1"), ("Content-Type", "a/2"), ("content-type", "a/3"), ("header-CC", "4")];
     let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into();

@@ -3,10 +3,11 @@ use outboxd_test_support::wait_for;
 
 use super::each;
 use crate::servers::Peer;
-use crate::servers::daemon::{Daemon, free_port};
 use crate::servers::programs::{self, PASSWORD, redis_cli};
-use crate::shop::numbered;
-use crate::stage::{PATIENCE, Stage};
+use crate::shop::{Shop as _, numbered};
+use outboxd_test_support::daemon::Daemon;
+use outboxd_test_support::port::reserve_port;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 super::as_every_broker!(Redis);
 
@@ -20,20 +21,20 @@ fn wait_for_answer(server: &Daemon, command: &str, words: &str) {
     assert!(wait_for(PATIENCE, || answer().contains(words)), "{command} never said {words:?}: {}", answer());
 }
 
-fn primary_and_replica() -> Option<(Daemon, Daemon)> {
-    let primary = programs::redis("repl-diskless-sync-delay 0")?;
-    let replica = programs::redis(&format!("replicaof 127.0.0.1 {}", primary.port))?;
+fn primary_and_replica() -> (Daemon, Daemon) {
+    let primary = programs::redis("repl-diskless-sync-delay 0");
+    let replica = programs::redis(&format!("replicaof 127.0.0.1 {}", primary.port));
     wait_for_answer(&replica, "INFO replication", "master_link_status:up");
-    Some((primary, replica))
+    (primary, replica)
 }
 
 /// Two primaries with half of the slots each, and a node without slots. `second` holds more settings of the second.
-fn cluster(second: &str) -> Option<[Daemon; 3]> {
-    let buses = [free_port(), free_port(), free_port()];
+fn cluster(second: &str) -> [Daemon; 3] {
+    let buses = [reserve_port(), reserve_port(), reserve_port()];
     let node = |n: usize, more: &str| {
         programs::redis(&format!("cluster-enabled yes\ncluster-port {}\nrepl-diskless-sync-delay 0\n{more}", buses[n]))
     };
-    let nodes = [node(0, "")?, node(1, second)?, node(2, "")?];
+    let nodes = [node(0, ""), node(1, second), node(2, "")];
     redis_cli(nodes[0].port, "CLUSTER ADDSLOTSRANGE 0 8191");
     redis_cli(nodes[1].port, "CLUSTER ADDSLOTSRANGE 8192 16383");
     for (n, node) in nodes.iter().enumerate() {
@@ -43,12 +44,12 @@ fn cluster(second: &str) -> Option<[Daemon; 3]> {
         redis_cli(nodes[from].port, &format!("CLUSTER MEET 127.0.0.1 {} {}", nodes[to].port, buses[to]));
     }
     nodes.iter().for_each(|node| wait_for_answer(node, "CLUSTER INFO", "cluster_state:ok"));
-    Some(nodes)
+    nodes
 }
 
 #[test]
 fn a_message_waits_while_its_key_holds_another_type() {
-    let Some(peer) = Peer::start(Redis) else { return };
+    let peer = Peer::start(Redis);
     redis_cli(peer.port, "SET orders-later text");
     each::a_message_waits_for_its_destination(&peer, "WRONGTYPE", |key| {
         drop(redis_cli(peer.port, &format!("DEL {key}")))
@@ -57,14 +58,14 @@ fn a_message_waits_while_its_key_holds_another_type() {
 
 #[test]
 fn a_message_that_is_too_large_dies_alone() {
-    let Some(peer) = Peer::start(Redis) else { return };
+    let peer = Peer::start(Redis);
     each::a_message_that_is_too_large_dies_alone(&peer, "message_max = \"100KiB\"", "brokers.events.message_max");
 }
 
 #[test]
 fn a_stream_is_trimmed_and_ids_are_remembered_only_if_asked() {
     for (remember, keys) in [("1h", "301"), ("0s", "1")] {
-        let Some(peer) = Peer::start(Redis) else { return };
+        let peer = Peer::start(Redis);
         let stage = Stage::sending_to(&peer.url(), &format!("length = 10\nremember = {remember:?}"));
         stage.publish_lines("orders", &numbered(0..300));
         let _relay = stage.relay();
@@ -78,7 +79,7 @@ fn a_stream_is_trimmed_and_ids_are_remembered_only_if_asked() {
 
 #[test]
 fn messages_follow_the_primary_among_the_servers() {
-    let Some((primary, replica)) = primary_and_replica() else { return };
+    let (primary, replica) = primary_and_replica();
     let stage = Stage::sending_to(&url(&[&replica, &primary]), "");
     let _relay = stage.relay();
     stage.deliver("orders");
@@ -92,8 +93,8 @@ fn messages_follow_the_primary_among_the_servers() {
 
 #[test]
 fn messages_follow_the_primary_that_the_sentinels_name() {
-    let Some((primary, replica)) = primary_and_replica() else { return };
-    let Some(sentinel) = programs::sentinel(&primary, "") else { return };
+    let (primary, replica) = primary_and_replica();
+    let sentinel = programs::sentinel(&primary, "");
     let stage = Stage::sending_to(&url(&[&sentinel]), "sentinel = \"shop\"");
     let _relay = stage.relay();
     stage.deliver("orders");
@@ -108,9 +109,9 @@ fn messages_follow_the_primary_that_the_sentinels_name() {
 
 #[test]
 fn sentinels_can_have_a_user_of_their_own() {
-    let Some(primary) = programs::redis("") else { return };
+    let primary = programs::redis("");
     let users = "user default off\nuser finder on >finder-canary +sentinel|get-master-addr-by-name";
-    let Some(sentinel) = programs::sentinel(&primary, users) else { return };
+    let sentinel = programs::sentinel(&primary, users);
     let keys = "sentinel = \"shop\"\nsentinel_password = { file = \"password\" }";
     let stage = Stage::sending_to(&url(&[&sentinel]), keys);
     std::fs::write(stage.path().join("password"), "finder-canary").unwrap();
@@ -124,7 +125,7 @@ fn sentinels_can_have_a_user_of_their_own() {
 
 #[test]
 fn a_cluster_takes_streams_of_all_nodes_also_after_a_failover() {
-    let Some([first, second, spare]) = cluster("") else { return };
+    let [first, second, spare] = cluster("");
     wait_for_answer(&spare, &format!("CLUSTER REPLICATE {}", redis_cli(second.port, "CLUSTER MYID")), "OK");
     let streams = ["orders1", "orders2", "orders3", "orders4", "orders{eu}"];
     let stage = Stage::sending_to(&url(&[&first]), "");
@@ -142,7 +143,7 @@ fn a_cluster_takes_streams_of_all_nodes_also_after_a_failover() {
 
 #[test]
 fn the_nodes_that_a_cluster_names_pass_the_guard() {
-    let Some(nodes) = cluster("bind 127.0.0.1 127.0.0.2\ncluster-announce-ip 127.0.0.2") else { return };
+    let nodes = cluster("bind 127.0.0.1 127.0.0.2\ncluster-announce-ip 127.0.0.2");
 
     let stage = Stage::sending_to(&url(&[&nodes[0]]), "private_networks = [\"127.0.0.1\"]");
 
@@ -151,8 +152,9 @@ fn the_nodes_that_a_cluster_names_pass_the_guard() {
 
 #[test]
 fn a_cluster_whose_primaries_cannot_be_reached_fails_the_doctor() {
-    let settings = format!("cluster-enabled yes\ncluster-port {}\ncluster-announce-port {}", free_port(), free_port());
-    let Some(node) = programs::redis(&settings) else { return };
+    let settings =
+        format!("cluster-enabled yes\ncluster-port {}\ncluster-announce-port {}", reserve_port(), reserve_port());
+    let node = programs::redis(&settings);
     let stage = Stage::sending_to(&url(&[&node]), "");
     stage.wait_for_finding("fail", "has assigned no slots");
 

@@ -8,10 +8,10 @@ use outboxd_test_support::proxy::Proxy;
 use super::connections::{advance, brokers, set_password};
 use super::logins::secured;
 use super::smtp::Post;
-use crate::servers::daemon::certificate;
 use crate::servers::programs::PASSWORD;
 use crate::servers::{Peer, message, route};
-use crate::stage::PATIENCE;
+use outboxd_test_support::daemon::certificate;
+use outboxd_test_support::stage::PATIENCE;
 
 const HOUR: Duration = Duration::from_secs(3600);
 /// librdkafka would have repeated a login several times by then.
@@ -29,7 +29,7 @@ pub fn a_rejected_password_is_tried_rarely_and_a_changed_one_at_once(peer: &Peer
 
 #[test]
 fn smtp() {
-    let Some(post) = Post::start("tls=none") else { return };
+    let post = Post::start("tls=none");
     let proxy = Proxy::before_port(post.server.port);
     let mut route = route(&format!("smtp://127.0.0.1:{}", proxy.port()));
     route.options.tls = None;

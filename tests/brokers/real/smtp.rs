@@ -6,9 +6,10 @@ use outboxd_test_support::tools::tool;
 use outboxd_test_support::wait_for;
 use serde_json::{Value, json};
 
-use crate::servers::daemon::{Daemon, certificate};
 use crate::servers::programs::PASSWORD;
-use crate::stage::{PATIENCE, Stage};
+use crate::shop::Shop as _;
+use outboxd_test_support::daemon::{Daemon, certificate};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const MANIFEST: &str = "component = 'builtin:smtp'\ntopics = ['*']\n[grants.brokers]\nevents = ['orders@shop.test', 'stranger@*']\n\
     [limits]\nconcurrency = 16\ndeadline = '60s'\n[retry]\nmax_attempts = 10000\n[settings]\nbroker = 'events'\n";
@@ -21,14 +22,14 @@ pub struct Post {
 
 impl Post {
     /// `options` are those of server.py.
-    pub fn start(options: &str) -> Option<Post> {
-        let python = tool("aiosmtpd")?.canonicalize().expect("a folder").join("bin/python");
+    pub fn start(options: &str) -> Post {
+        let python = tool("aiosmtpd").join("bin/python");
         let server = Daemon::new(python, &format!("-W ignore server.py {{port}} {options}"));
         let server = server.file("server.py", include_str!("../mail/server.py")).started();
         let post = Post { server, stage: Stage::sqlite() };
         post.configure("smtp", PASSWORD, "");
         post.settings(FROM);
-        Some(post)
+        post
     }
 
     fn configure(&self, scheme: &str, password: &str, keys: &str) {
@@ -68,7 +69,7 @@ impl Post {
 
 #[test]
 fn an_email_arrives_with_its_parts_and_without_its_bcc_header() {
-    let Some(post) = Post::start("pipelining=on") else { return };
+    let post = Post::start("pipelining=on");
     post.settings(&format!("{FROM}'header.List-Unsubscribe' = '<https://shop.test/u/{{id}}>'"));
     let _relay = post.stage.relay();
     let subject = "Livraison retardée. Arrivée prévue : 5 août, 11h48 ".repeat(30) + "fin";
@@ -110,7 +111,7 @@ fn an_email_arrives_with_its_parts_and_without_its_bcc_header() {
 
 #[test]
 fn payload_text_adds_no_header_and_no_recipient() {
-    let Some(post) = Post::start("") else { return };
+    let post = Post::start("");
     let fields = "to = '{payload.name} <{payload.email}>'\nsubject = 'For {payload.name}'\ntext = '{payload.note}'";
     post.settings(&format!(
         "{FROM}{fields}\n'header.X-Name' = '{{payload.name}}'\n'header.Resent-To' = '{{payload.name}}'"
@@ -134,7 +135,7 @@ fn payload_text_adds_no_header_and_no_recipient() {
 
 #[test]
 fn only_a_rejected_recipient_or_content_cancels() {
-    let Some(post) = Post::start("") else { return };
+    let post = Post::start("");
     let relay = post.stage.relay();
 
     let unknown = post.cancelled(&post.publish(json!("unknown@a.test"), "Hi"));
@@ -156,7 +157,7 @@ fn only_a_rejected_recipient_or_content_cancels() {
 
 #[test]
 fn a_permanent_error_that_may_be_about_the_account_is_retried() {
-    let Some(post) = Post::start("") else { return };
+    let post = Post::start("");
     let _relay = post.stage.relay();
 
     let shown = post.stage.wait_until(&post.publish(json!("ada@a.test"), "limit"), "delivered");
@@ -166,7 +167,7 @@ fn a_permanent_error_that_may_be_about_the_account_is_retried() {
 
 #[test]
 fn a_partly_rejected_email_goes_to_nobody_unless_that_is_allowed() {
-    let Some(post) = Post::start("pipelining=on") else { return };
+    let post = Post::start("pipelining=on");
     let (relay, to) = (post.stage.relay(), json!(["ada@a.test", "unknown@a.test", "bob@a.test"]));
 
     let error = post.cancelled(&post.publish(to.clone(), "Hi"));
@@ -188,7 +189,7 @@ fn a_partly_rejected_email_goes_to_nobody_unless_that_is_allowed() {
 
 #[test]
 fn an_unconfirmed_email_is_retried_with_the_same_message_id() {
-    let Some(post) = Post::start("") else { return };
+    let post = Post::start("");
     post.configure("smtp", PASSWORD, "timeout = '3s'");
     let _relay = post.stage.relay();
 
@@ -204,7 +205,7 @@ fn an_unconfirmed_email_is_retried_with_the_same_message_id() {
 
 #[test]
 fn connections_are_reused_within_the_servers_limit() {
-    let Some(post) = Post::start("connections=2") else { return };
+    let post = Post::start("connections=2");
     let payloads = vec![json!({"to": "ada@a.test", "text": ""}).to_string(); 24];
     post.stage.publish_lines("email", &payloads);
 
@@ -218,7 +219,7 @@ fn connections_are_reused_within_the_servers_limit() {
 
 #[test]
 fn a_connection_that_the_server_closed_costs_no_attempt_and_an_outage_loses_nothing() {
-    let Some(post) = Post::start("idle=1") else { return };
+    let post = Post::start("idle=1");
     let _relay = post.stage.relay();
     assert!(wait_for(PATIENCE, || post.server.output().contains("closed")));
 
@@ -240,7 +241,7 @@ fn credentials_are_not_sent_without_verified_tls() {
         ("certificate=elsewhere.pem", "smtp", "not valid for name"),
         ("", "smtps", "use smtp:// for port 587"),
     ] {
-        let Some(post) = Post::start(options) else { return };
+        let post = Post::start(options);
         post.configure(scheme, PASSWORD, "");
         let _relay = post.stage.relay();
 
@@ -252,7 +253,7 @@ fn credentials_are_not_sent_without_verified_tls() {
 
 #[test]
 fn a_wrong_password_is_retried_until_its_file_changes() {
-    let Some(post) = Post::start("tls=implicit auth=LOGIN") else { return };
+    let post = Post::start("tls=implicit auth=LOGIN");
     let file = post.stage.path().join("password");
     std::fs::write(&file, "wrong-canary").unwrap();
     post.configure("smtps", "", &format!("password = {{ file = {file:?} }}"));
@@ -268,7 +269,7 @@ fn a_wrong_password_is_retried_until_its_file_changes() {
 
 #[test]
 fn a_local_server_needs_neither_tls_nor_a_login() {
-    let Some(post) = Post::start("tls=none auth=none") else { return };
+    let post = Post::start("tls=none auth=none");
     post.stage.broker(&format!("smtp://127.0.0.1:{}", post.server.port), "tls = false");
     let _relay = post.stage.relay();
 

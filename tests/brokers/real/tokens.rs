@@ -12,8 +12,9 @@ use serde_json::json;
 use super::logins::{secured, tls_keys};
 use super::smtp::Post;
 use crate::servers::Peer;
-use crate::servers::daemon::{Daemon, certificate};
-use crate::stage::{PATIENCE, Stage};
+use crate::shop::Shop as _;
+use outboxd_test_support::daemon::{Daemon, certificate};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const AWS_KEYS: [(&str, &str); 3] = [
     ("AWS_ACCESS_KEY_ID", "ASIAEXAMPLE"),
@@ -43,7 +44,7 @@ fn last_token(server: &Daemon) -> String {
 }
 
 fn verify(arguments: &[&str]) {
-    let Some(signers) = tool("aws-signers") else { return };
+    let signers = tool("aws-signers");
     let mut python = Command::new(signers.join("bin/python"));
     python.arg(repository().join("tests/brokers/aws/verify.py")).args(arguments);
     let output = python.env_clear().envs(AWS_KEYS).env("AWS_EC2_METADATA_DISABLED", "true").output().expect("it runs");
@@ -52,7 +53,7 @@ fn verify(arguments: &[&str]) {
 
 #[test]
 fn kafka_gets_a_fresh_token_for_each_new_connection() {
-    let (Some(peer), issuer) = (Peer::start(Kafka), Receiver::start()) else { return };
+    let (peer, issuer) = (Peer::start(Kafka), Receiver::start());
     let (topic, (front, _)) = (peer.destination(), secured(&peer, "good.pem"));
     issuer.answer(|_| Answer::status(503));
     let stage = Stage::sending_to(&format!("kafka://127.0.0.1:{}", front.port), &(tls_keys() + &oauth2(&issuer)));
@@ -73,7 +74,7 @@ fn kafka_gets_a_fresh_token_for_each_new_connection() {
 
 #[test]
 fn a_token_that_kafka_rejects_is_replaced() {
-    let (Some(peer), issuer) = (Peer::start(Kafka), Receiver::start()) else { return };
+    let (peer, issuer) = (Peer::start(Kafka), Receiver::start());
     let (topic, (front, _)) = (peer.destination(), secured(&peer, "good.pem"));
     issuer.answer(|_| issued("revoked-canary", 3600));
     let stage = Stage::sending_to(&format!("kafka://127.0.0.1:{}", front.port), &(tls_keys() + &oauth2(&issuer)));
@@ -87,7 +88,7 @@ fn a_token_that_kafka_rejects_is_replaced() {
 
 #[test]
 fn smtp_logs_in_with_xoauth2_and_replaces_a_rejected_token() {
-    let (Some(post), issuer) = (Post::start("auth=XOAUTH2"), Receiver::start()) else { return };
+    let (post, issuer) = (Post::start("auth=XOAUTH2"), Receiver::start());
     issuer.answer(|_| issued("revoked-canary", 3600));
     let keys = format!("user = 'shop'\nca = {:?}\n{}", certificate("ca.pem"), oauth2(&issuer));
     post.stage.broker(&format!("smtp://127.0.0.1:{}", post.server.port), &keys);
@@ -102,7 +103,7 @@ fn smtp_logs_in_with_xoauth2_and_replaces_a_rejected_token() {
 
 #[test]
 fn an_msk_token_equals_that_of_the_aws_signer() {
-    let Some(peer) = Peer::start(Kafka) else { return };
+    let peer = Peer::start(Kafka);
     let (topic, (front, _)) = (peer.destination(), secured(&peer, "good.pem"));
     let keys = format!("{}credential = 'role'\nregion = 'eu-west-1'\n{AWS}", tls_keys());
     let stage = Stage::sending_to(&format!("kafka://127.0.0.1:{}", front.port), &keys);

@@ -1,6 +1,5 @@
 //! Brokers for tests and for the benchmark, on loopback.
 
-pub mod daemon;
 pub mod mock;
 pub mod programs;
 
@@ -9,9 +8,9 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::{Arc, Weak};
 
-use daemon::Daemon;
 use mock::{Mock, PARTITIONS};
 use outboxd::brokers::{BrokerOptions, Outgoing, Protocol, Route};
+use outboxd_test_support::daemon::Daemon;
 use outboxd_test_support::proxy::Proxy;
 use outboxd_test_support::repository;
 use outboxd_test_support::tools::tool;
@@ -56,36 +55,36 @@ pub fn message(destination: &str, id: impl ToString) -> Outgoing {
 
 impl Peer {
     /// Starts a broker for one test alone.
-    pub fn start(protocol: Protocol) -> Option<Peer> {
+    pub fn start(protocol: Protocol) -> Peer {
         let server = match protocol {
             Protocol::Kafka => Server::Mock(Mock::start(1)),
-            Protocol::Amqp => Server::RabbitMq(Arc::new(programs::rabbitmq("1MB")?)),
-            Protocol::Nats => Server::Other(programs::nats(&programs::nats_users())?),
-            Protocol::Redis => Server::Other(programs::redis("")?),
+            Protocol::Amqp => Server::RabbitMq(Arc::new(programs::rabbitmq("1MB"))),
+            Protocol::Nats => Server::Other(programs::nats(&programs::nats_users())),
+            Protocol::Redis => Server::Other(programs::redis("")),
             Protocol::Smtp => unreachable!("email has tests of its own"),
         };
         Peer::of(protocol, server)
     }
 
     /// A broker that the test does not kill. RabbitMQ takes seconds to start, so tests that overlap share one.
-    pub fn shared(protocol: Protocol) -> Option<Peer> {
+    pub fn shared(protocol: Protocol) -> Peer {
         static RUNNING: Mutex<Weak<RabbitMq>> = Mutex::new(Weak::new());
         if protocol != Protocol::Amqp {
             return Peer::start(protocol);
         }
         let mut running = RUNNING.lock();
-        let server = running.upgrade().or_else(|| programs::rabbitmq("1MB").map(Arc::new))?;
+        let server = running.upgrade().unwrap_or_else(|| Arc::new(programs::rabbitmq("1MB")));
         *running = Arc::downgrade(&server);
         Peer::of(protocol, Server::RabbitMq(server))
     }
 
-    pub fn of(protocol: Protocol, server: Server) -> Option<Peer> {
+    pub fn of(protocol: Protocol, server: Server) -> Peer {
         let port = match &server {
             Server::Mock(mock) => mock.port(),
             Server::RabbitMq(rabbitmq) => rabbitmq.server.port,
             Server::Other(daemon) => daemon.port,
         };
-        Some(Peer { protocol, port, server, python: tool("broker-readers")?.join("bin/python") })
+        Peer { protocol, port, server, python: tool("broker-readers").join("bin/python") }
     }
 
     pub fn scheme(&self) -> String {
@@ -125,7 +124,7 @@ impl Peer {
 
     pub fn create(&self, destination: &str) {
         match &self.server {
-            Server::Mock(mock) => mock.cluster().create_topic(destination, PARTITIONS, 1).expect("a topic"),
+            Server::Mock(mock) => mock.create_topic(destination, PARTITIONS, 1),
             _ if self.protocol == Protocol::Redis => {}
             _ => drop(self.client("create", destination)),
         }
@@ -151,7 +150,7 @@ impl Peer {
     /// Kills the server. The mock only closes its connections and its port.
     pub fn kill(&self) {
         match &self.server {
-            Server::Mock(mock) => mock.cluster().broker_down(1).expect("it is down"),
+            Server::Mock(mock) => mock.broker_down(1),
             Server::RabbitMq(rabbitmq) => rabbitmq.server.kill(),
             Server::Other(daemon) => daemon.kill(),
         }
@@ -159,7 +158,7 @@ impl Peer {
 
     pub fn revive(&self) {
         match &self.server {
-            Server::Mock(mock) => mock.cluster().broker_up(1).expect("it is up"),
+            Server::Mock(mock) => mock.broker_up(1),
             Server::RabbitMq(rabbitmq) => rabbitmq.server.start(),
             Server::Other(daemon) => daemon.start(),
         }

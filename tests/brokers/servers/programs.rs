@@ -1,19 +1,15 @@
 //! The settings of each server. The user `shop` may write to destinations that begin with `orders`.
 
-use std::path::PathBuf;
 use std::process::Command;
 
 use outboxd_test_support::tools::tool;
 use serde_json::json;
 
-use super::daemon::{Daemon, free_port};
+use outboxd_test_support::daemon::Daemon;
+use outboxd_test_support::port::reserve_port;
+use outboxd_test_support::redis::redis_server;
 
 pub const PASSWORD: &str = "s3cret-canary";
-
-/// A tool's folder is a link in root's home, which no other user can follow.
-fn program(name: &str, file: &str) -> Option<PathBuf> {
-    Some(tool(name)?.canonicalize().expect("a folder").join(file))
-}
 
 pub struct RabbitMq {
     pub server: Daemon,
@@ -22,8 +18,8 @@ pub struct RabbitMq {
 }
 
 /// `disk_free_min` is the free space below which the server raises its alarm.
-pub fn rabbitmq(disk_free_min: &str) -> Option<RabbitMq> {
-    let program = program("rabbitmq", "rabbitmq-server")?;
+pub fn rabbitmq(disk_free_min: &str) -> RabbitMq {
+    let program = tool("rabbitmq").join("rabbitmq-server");
     let names = Daemon::new("/usr/bin/epmd", "-port {port} -address 127.0.0.1").started();
     let definitions = json!({
         "vhosts": [{"name": "/"}],
@@ -46,7 +42,7 @@ pub fn rabbitmq(disk_free_min: &str) -> Option<RabbitMq> {
         // The script then becomes the server, and a kill reaches it.
         .variable("RUNNING_UNDER_SYSTEMD", true)
         .variable("ERL_EPMD_PORT", names.port)
-        .variable("RABBITMQ_DIST_PORT", free_port())
+        .variable("RABBITMQ_DIST_PORT", reserve_port())
         .variable("RABBITMQ_NODENAME", "rabbit@localhost")
         .variable("RABBITMQ_CONFIG_FILE", "{folder}/rabbitmq.conf")
         .variable("RABBITMQ_CONF_ENV_FILE", "{folder}/none")
@@ -54,12 +50,12 @@ pub fn rabbitmq(disk_free_min: &str) -> Option<RabbitMq> {
         .variable("RABBITMQ_MNESIA_BASE", "{folder}/data")
         .variable("RABBITMQ_LOG_BASE", "{folder}")
         .variable("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", erlang);
-    Some(RabbitMq { server: server.started(), _names: names })
+    RabbitMq { server: server.started(), _names: names }
 }
 
-pub fn nats(settings: &str) -> Option<Daemon> {
-    let server = Daemon::new(program("nats", "nats-server")?, "-a 127.0.0.1 -p {port} -js -sd {folder} -c nats.conf");
-    Some(server.file("nats.conf", settings).started())
+pub fn nats(settings: &str) -> Daemon {
+    let server = Daemon::new(tool("nats").join("nats-server"), "-a 127.0.0.1 -p {port} -js -sd {folder} -c nats.conf");
+    server.file("nats.conf", settings).started()
 }
 
 pub fn nats_users() -> String {
@@ -69,20 +65,15 @@ pub fn nats_users() -> String {
 }
 
 /// Starts Redis with the rights that docs/reference/brokers.md asks for.
-pub fn redis(settings: &str) -> Option<Daemon> {
+pub fn redis(settings: &str) -> Daemon {
     let rights = "~orders* ~{*}*:outboxd:* +eval +set +xadd +cluster|slots +asking +ping +readonly";
     let settings = format!("save \"\"\nappendonly yes\nuser shop on >{PASSWORD} {rights}\n{settings}\n");
     redis_server("", &settings)
 }
 
-pub fn sentinel(primary: &Daemon, settings: &str) -> Option<Daemon> {
+pub fn sentinel(primary: &Daemon, settings: &str) -> Daemon {
     let times = "sentinel down-after-milliseconds shop 1000\nsentinel failover-timeout shop 3000";
     redis_server("--sentinel", &format!("{settings}\nsentinel monitor shop 127.0.0.1 {} 1\n{times}\n", primary.port))
-}
-
-fn redis_server(arguments: &str, settings: &str) -> Option<Daemon> {
-    let server = Daemon::new(program("redis", "redis-server")?, &format!("redis.conf {arguments}"));
-    Some(server.file("redis.conf", &format!("bind 127.0.0.1\nport {{port}}\n{settings}")).started())
 }
 
 /// Sends one command by Redis's own client, which follows a cluster's redirections.
@@ -94,9 +85,9 @@ pub fn redis_cli(port: u16, command: &str) -> String {
 
 /// Prepares tansu, which keeps its messages in memory. `ADVERTISED_LISTENER_URL` is still to be set.
 #[allow(dead_code, reason = "tansu.rs is a program of its own")]
-pub fn tansu() -> Option<Daemon> {
+pub fn tansu() -> Daemon {
     let arguments = "broker --listener-url tcp://127.0.0.1:{port} --storage-engine memory://tansu/";
-    Some(Daemon::new(program("tansu", "bin/tansu")?, arguments).copied())
+    Daemon::new(tool("tansu").join("bin/tansu"), arguments).copied()
 }
 
 /// Starts a port with mutual TLS before `port`. With a `login` it asks for Kafka's SASL too.

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use outboxd_test_support::ledger::Entry;
 use outboxd_test_support::postgres::TestPostgres;
+use outboxd_test_support::process::{SIGCONT, SIGSTOP};
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::wait_for;
 
 use super::{install, listed, publish, rows, sizes};
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 /// The messages that each fault meets.
 const MESSAGES: usize = 300;
@@ -43,9 +44,9 @@ fn nothing_is_lost_and_the_bad_message_dies_alone() {
         entry.sums.kills += 1;
         match entry.sums.kills % 6 {
             1 => {
-                relays[0].signal("-STOP");
+                relays[0].signal(SIGSTOP);
                 sleep(Duration::from_millis(2500));
-                relays[0].signal("-CONT");
+                relays[0].signal(SIGCONT);
             }
             2 => {
                 relays[1].wait_for_log("delivering from");

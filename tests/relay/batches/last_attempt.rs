@@ -4,7 +4,7 @@ use outboxd_test_support::receiver::{Answer, Received, Receiver};
 use outboxd_test_support::wait_for;
 
 use super::{install, listed, publish, rows, sizes};
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const MESSAGES: usize = 64;
 

@@ -7,7 +7,7 @@ use outboxd_test_support::wait_for;
 use serde_json::json;
 
 use super::{assert_delivered_at_first_attempt, install, listed, publish, rows, sizes};
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 #[test]
 fn a_batch_ends_at_its_bytes_and_a_larger_message_goes_alone() {

@@ -12,16 +12,12 @@ use outboxd_test_support::wait_for;
 use serde_json::Value;
 
 use super::{COPIES, Customer, Shop};
-use crate::stage::{PATIENCE, Stage, on_every_database};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const TENANTS: [&str; 3] = ["acme", "globex", "initech"];
 const ORDERS: usize = 8;
 const KILLS_MIN: usize = 5;
 const ENDPOINTS_MAX: usize = 15;
-
-on_every_database! {
-    changing_endpoints_and_killed_relays_lose_nothing_and_send_nothing_to_another_tenant,
-}
 
 /// What the test knows about an endpoint. Its URL is `/NUMBER/…`, where the number is its index.
 struct Known {
@@ -41,7 +37,9 @@ fn number_of(request: &Received) -> usize {
     request.path.split('/').nth(1).unwrap().parse().unwrap()
 }
 
-fn changing_endpoints_and_killed_relays_lose_nothing_and_send_nothing_to_another_tenant(stage: Stage) {
+#[test]
+fn changing_endpoints_and_killed_relays_lose_nothing_and_send_nothing_to_another_tenant() {
+    let stage = Stage::any();
     let mut entry = Entry::begin(&format!("endpoints on {}", stage.database.split(':').next().unwrap()));
     let seed = std::env::var("OUTBOXD_CHAOS_SEED").map_or_else(|_| fastrand::u64(..), |seed| seed.parse().unwrap());
     eprintln!("OUTBOXD_CHAOS_SEED={seed}");

@@ -10,14 +10,10 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::{COPIES, Shop};
-use crate::page::execute;
-use crate::stage::{PATIENCE, Stage, on_every_database};
+use outboxd_test_support::sql::execute;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const DISABLED: &str = "outboxd.endpoint.disabled";
-
-on_every_database! {
-    a_410_disables_an_endpoint_once_and_what_it_missed_can_be_resent,
-}
 
 fn notifications(shop: &Shop) -> Vec<Value> {
     let url = shop.receiver.url("/app");
@@ -28,8 +24,9 @@ fn notifications(shop: &Shop) -> Vec<Value> {
     shop.at("/app").iter().map(|request| request.json()["data"].clone()).collect()
 }
 
-fn a_410_disables_an_endpoint_once_and_what_it_missed_can_be_resent(stage: Stage) {
-    let shop = Shop::open(stage, "");
+#[test]
+fn a_410_disables_an_endpoint_once_and_what_it_missed_can_be_resent() {
+    let shop = Shop::open(Stage::any(), "");
     shop.receiver.answer(|request| Answer::status(if request.path == "/gone" { 410 } else { 200 }));
     let acme = shop.add("acme", "/gone", "*");
     let mut ids = shop.publish_many("acme", 3);
@@ -162,7 +159,7 @@ fn failing_endpoints_hold_half_of_the_slots_and_each_endpoint_has_one_limit() {
     assert!(wait_for(PATIENCE, || shop.at("/healthy").len() == 20));
     assert_eq!((shop.at("/failing").len(), shop.at("/slow").len()), (6 + 4, 2));
     assert_eq!(
-        crate::page::number(
+        outboxd_test_support::sql::number(
             &shop.stage.database,
             "select count(*) from outbox where state <> 'processing' and attempts > 1 and state <> 'delivered'"
         ),

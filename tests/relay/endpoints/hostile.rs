@@ -4,15 +4,12 @@ use outboxd_test_support::receiver::Answer;
 use serde_json::json;
 
 use super::{BY_HEADER, COPIES, LOOPBACK, Shop, WEBHOOK};
-use crate::page::execute;
-use crate::stage::{Stage, on_every_database};
+use outboxd_test_support::sql::execute;
+use outboxd_test_support::stage::Stage;
 
-on_every_database! {
-    a_forged_copy_reaches_no_other_tenant,
-}
-
-fn a_forged_copy_reaches_no_other_tenant(stage: Stage) {
-    let shop = Shop::open(stage, "");
+#[test]
+fn a_forged_copy_reaches_no_other_tenant() {
+    let shop = Shop::open(Stage::any(), "");
     let globex = shop.add("globex", "/globex", "*");
     let only_globex = format!("outboxd-endpoint={}", globex.id);
     for named in ["outboxd-topic=users", "outboxd-tenant=acme", "outboxd-tenant=globex"] {
@@ -141,8 +138,9 @@ fn messages_wait_while_the_endpoints_cannot_be_read() {
     shop.publish("users", "acme", &[]);
     let relay = shop.stage.relay();
     // More attempts than `max_attempts`.
-    let attempts = || crate::page::number(&shop.stage.database, "select max(attempts)::bigint from outbox");
-    assert!(outboxd_test_support::wait_for(crate::stage::PATIENCE, || attempts() > 4));
+    let attempts =
+        || outboxd_test_support::sql::number(&shop.stage.database, "select max(attempts)::bigint from outbox");
+    assert!(outboxd_test_support::wait_for(outboxd_test_support::stage::PATIENCE, || attempts() > 4));
     relay.wait_for_log("cannot read the endpoints");
 
     execute(&shop.stage.database, "alter table elsewhere rename to outbox_endpoints");

@@ -5,15 +5,13 @@ use serde_json::{Value, json};
 
 use super::write_backs::Application;
 use super::{POST, count, install, use_defaults, wait_for_count};
-use crate::stage::{Stage, on_every_database};
-
-on_every_database! {
-    a_dead_letter_publishes_one_redacted_event_that_causes_no_other,
-}
+use outboxd_test_support::stage::Stage;
 
 const EVENTS: &str = "retry.dead_letter_topic = \"dead\"\n";
 
-fn a_dead_letter_publishes_one_redacted_event_that_causes_no_other(stage: Stage) {
+#[test]
+fn a_dead_letter_publishes_one_redacted_event_that_causes_no_other() {
+    let stage = Stage::any();
     let receiver = Receiver::start();
     use_defaults(&stage, "secrets.api = { env = \"API_KEY\" }");
     install(&stage, &receiver, "orders", EVENTS, "throw cancel(`rejected ${jsonOf(message).token}`);");

@@ -6,7 +6,7 @@ use sqlx::{AssertSqlSafe, Connection as _, MySqlConnection, PgConnection};
 use tokio::runtime::Runtime;
 
 use super::{POST, install, many, requests, use_defaults, wait_for_count};
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 /// A connection of the application, which can keep a transaction open.
 pub struct Application(Connection, Runtime);

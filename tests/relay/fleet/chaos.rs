@@ -10,13 +10,14 @@ use std::time::Duration;
 use outboxd_test_support::ledger::Entry;
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
+use outboxd_test_support::process::{SIGCONT, SIGSTOP};
 use outboxd_test_support::receiver::Answer;
 use outboxd_test_support::wait_for;
 use serde_json::Value;
 
 use super::{Fleet, discovered, entry};
-use crate::page::database_name;
-use crate::stage::PATIENCE;
+use outboxd_test_support::sql::database_name;
+use outboxd_test_support::stage::PATIENCE;
 
 /// The kinds of faults. A run has each at least once.
 const FAULTS: usize = 6;
@@ -75,7 +76,7 @@ fn outboxes_that_come_and_go_on_failing_servers_lose_nothing_and_keep_their_orde
             }
             3 => stall(|| server.freeze(), || server.thaw()),
             4 => stall(|| mysql.freeze(), || mysql.thaw()),
-            _ => stall(|| relays[0].signal("-STOP"), || relays[0].signal("-CONT")),
+            _ => stall(|| relays[0].signal(SIGSTOP), || relays[0].signal(SIGCONT)),
         }
         round += 1;
     }

@@ -9,8 +9,8 @@ use outboxd_test_support::wait_for;
 use serde_json::Value;
 
 use super::{assert_says, install_publisher, install_webhook, messages, write_manifest};
-use crate::page::execute;
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::sql::execute;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const ORDERS: &str = "subscribe = [\"orders\"]";
 

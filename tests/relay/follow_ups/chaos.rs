@@ -7,27 +7,26 @@ use std::time::Duration;
 
 use outboxd_test_support::ledger::{Entry, Sums};
 use outboxd_test_support::postgres::TestPostgres;
+use outboxd_test_support::process::{SIGCONT, SIGSTOP};
 use outboxd_test_support::receiver::{Answer, Received, Receiver};
 use outboxd_test_support::wait_for;
 use serde_json::{Value, json};
 
 use super::{install_publisher, install_webhook};
-use crate::stage::{PATIENCE, RelayProcess, Stage, on_every_database};
+use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 
 /// The orders before each kill. They share a key.
 const ORDERS: usize = 10;
 const HOPS: usize = 3;
 const KILLS_MIN: usize = 6;
 
-on_every_database! {
-    killed_relays_make_each_copy_and_each_follow_up_once,
-}
-
-fn killed_relays_make_each_copy_and_each_follow_up_once(stage: Stage) {
+#[test]
+fn killed_relays_make_each_copy_and_each_follow_up_once() {
+    let stage = Stage::any();
     run_chaos(&stage, |relay, _| {
-        relay.signal("-STOP");
+        relay.signal(SIGSTOP);
         sleep(Duration::from_millis(2500));
-        relay.signal("-CONT");
+        relay.signal(SIGCONT);
     });
 }
 

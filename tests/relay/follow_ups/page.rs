@@ -5,7 +5,7 @@ use std::process::Command;
 
 use outboxd_test_support::receiver::Receiver;
 
-use crate::stage::{Stage, cache};
+use outboxd_test_support::stage::{Stage, cache};
 
 /// Runs the first block of a guide, and returns the paths that the target received.
 fn paths_of(guide: &str) -> Vec<String> {

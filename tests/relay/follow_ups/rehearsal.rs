@@ -4,7 +4,7 @@ use outboxd_test_support::receiver::Receiver;
 use serde_json::{Value, json};
 
 use super::{assert_says, install_publisher};
-use crate::stage::{Finished, Stage};
+use outboxd_test_support::stage::{Finished, Stage};
 
 const FILE: &str = "plugins/verbs.wasm";
 

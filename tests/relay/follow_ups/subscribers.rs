@@ -4,13 +4,13 @@ use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::wait_for;
 
 use super::{assert_says, install_publisher, install_webhook, messages, write_manifest};
-use crate::stage::{PATIENCE, Stage, on_every_database};
+use crate::on_every_database;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const ORDERS: &str = "subscribe = [\"orders.*\"]";
 
 on_every_database! {
     each_subscriber_has_its_own_copy_and_its_own_dead_letter,
-    an_ordered_subscriber_gets_a_keys_messages_in_order,
 }
 
 fn bodies(receiver: &Receiver, path: &str) -> Vec<String> {
@@ -36,7 +36,9 @@ fn each_subscriber_has_its_own_copy_and_its_own_dead_letter(stage: Stage) {
     assert_eq!(["/mail", "/lake", "/other"].map(|path| bodies(&receiver, path).join(" ")), ["7 7", "7", ""]);
 }
 
-fn an_ordered_subscriber_gets_a_keys_messages_in_order(stage: Stage) {
+#[test]
+fn an_ordered_subscriber_gets_a_keys_messages_in_order() {
+    let stage = Stage::any();
     let receiver = Receiver::start();
     install_webhook(&stage, "lake", "subscribe = [\"*\"]", &receiver);
     install_webhook(&stage, "stock", &format!("{ORDERS}\nordered = true"), &receiver);

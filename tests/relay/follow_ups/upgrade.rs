@@ -1,10 +1,11 @@
 //! Roles and tables from before follow-ups and checkpoints.
 
+use outboxd_test_support::process::SIGHUP;
 use outboxd_test_support::wait_for;
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection, SqliteConnection};
 
 use super::{assert_says, install_publisher, messages};
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const BACK_TO_VERSION_4: &str = "alter table outbox drop column checkpoint; drop table outbox_interventions;
     drop table outbox_tallies; delete from outbox_versions where version > 4";
@@ -42,7 +43,7 @@ fn a_role_on_postgres_is_told_the_grant_and_loses_nothing_if_it_is_revoked() {
     relay.wait_for_log("delivering from");
     assert_says(stage.outboxd(&["doctor", "--database", &url]).stdout, grant);
     execute(&stage, grant);
-    relay.signal("-HUP");
+    relay.signal(SIGHUP);
     stage.wait_until(&stage.publish("verbs", r#"{"do": "publish"}"#), "delivered");
     execute(&stage, "revoke insert on outbox from publisher");
     let ids = stage.publish_lines("verbs", &[r#"{"do": "publish"}"#.into(), r#"{"do": "save"}"#.into()]);

@@ -10,8 +10,8 @@ use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::{skip, wait_for};
 use serde_json::Value;
 
-use crate::health::wait_until;
-use crate::stage::{PATIENCE, Stage};
+use outboxd_test_support::http::wait_until;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 /// The promise of the documentation.
 const RESUMES_WITHIN: Duration = Duration::from_secs(30);
@@ -101,7 +101,7 @@ fn fail_over_postgres(old: OldPrimary) {
 
 fn fail_over_mariadb(old: OldPrimary) {
     if !TestMySql::is_mariadb() {
-        return skip("the statements that set up replication are MariaDB's");
+        skip("MariaDB, whose statements set up the replication: unset OUTBOXD_TEST_MYSQLD");
     }
     let primary = TestMySql::start_with(&["server-id=1", "log-bin=binlog"]);
     let replica = TestMySql::start_with(&["server-id=2", "read-only=1"]);

@@ -179,7 +179,7 @@ fn server_with_certificate(path: &str) -> (TestPostgres, TempDir) {
             copy.display().to_string()
         });
     // PostgreSQL offers TLS only over TCP.
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = outboxd_test_support::port::reserve_port();
     let settings = [format!("ssl_cert_file={certificate}"), format!("ssl_key_file={key}")];
     (TestPostgres::start_on(port, &["ssl=on", &settings[0], &settings[1]]), folder)
 }

@@ -48,7 +48,7 @@ async fn user_of_the_docs(store: &TestStore, name: &str) -> StoreOptions {
 fn run_in_client(store: &TestStore, statements: &str) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, statements).unwrap();
-    let mut client = Command::new("mariadb");
+    let mut client = Command::new(outboxd_test_support::tools::program("mariadb", "mariadb-client"));
     client.args(["--no-defaults", "--user=root", "--socket"]).arg(TestMySql::shared().socket()).arg(database(store));
     let output = client.stdin(file.reopen().unwrap()).output().unwrap();
     assert!(output.status.success(), "{output:?}");

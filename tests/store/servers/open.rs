@@ -2,7 +2,6 @@ use outboxd_store::{Pooler, Prepare, StoreError, StoreOptions};
 use outboxd_test_support::pgbouncer::TestPgBouncer;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::Proxy;
-use outboxd_test_support::skip;
 
 use super::{Session, Tenant, mysql, on_both_servers, options, postgres, servers};
 
@@ -93,9 +92,7 @@ async fn a_foreign_table_leaves_the_shared_connection_usable() {
 
 #[tokio::test]
 async fn outboxes_deliver_behind_a_pooler_only_if_it_is_declared() {
-    let Some(pooler) = tokio::task::spawn_blocking(TestPgBouncer::shared).await.unwrap() else {
-        return skip("there is no pgbouncer");
-    };
+    let pooler = tokio::task::spawn_blocking(TestPgBouncer::shared).await.unwrap();
     let (servers, direct) = (servers(20), postgres());
     let undeclared = options(&pooler.url_of(&direct), "outbox");
 

@@ -142,6 +142,7 @@ async fn a_lost_connection_wakes_nobody_and_a_lost_database_everybody() {
 
 #[tokio::test]
 async fn more_files_than_connections_are_each_woken_by_a_write() {
+    outboxd_test_support::tools::linux_only();
     let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
     let url = |number| format!("sqlite:{}/{number}.db", folder.path().display());
     let servers = servers(20);

@@ -13,6 +13,7 @@ use tungstenite::stream::MaybeTlsStream;
 use tungstenite::{Message, WebSocket};
 
 use crate::process::Starter;
+use crate::tools::{find, program};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const PROGRAMS: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chrome"];
@@ -31,27 +32,23 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts a browser; answers nothing if no Chromium is installed.
-    pub fn start() -> Option<Browser> {
-        crate::needs("Chromium");
+    pub fn start() -> Browser {
+        let program = PROGRAMS.into_iter().find_map(find).unwrap_or_else(|| program("chromium", "chromium"));
         let profile = TempDir::new().expect("a folder for the browser");
-        let starter = Starter::new();
-        let mut child = PROGRAMS.iter().find_map(|program| {
-            let mut command = Command::new(program);
-            command
-                .args(["--headless=new", "--remote-debugging-port=0", "--disable-gpu", "--disable-dev-shm-usage"])
-                // Tests run as root in containers, where Chromium's own sandbox cannot start; only our own pages are
-                // opened.
-                .args(["--no-sandbox", "--no-first-run", "--disable-background-networking", "--hide-scrollbars"])
-                .arg("--host-resolver-rules=MAP evil.example 127.0.0.1, MAP outbox.example 127.0.0.1")
-                .arg(format!("--user-data-dir={}", profile.path().display()))
-                .arg("about:blank")
-                .env("HOME", profile.path())
-                .stdin(Stdio::null())
-                .stdout(Stdio::null())
-                .stderr(Stdio::piped());
-            starter.start(command).ok()
-        })?;
+        let (starter, mut command) = (Starter::new(), Command::new(program));
+        command
+            .args(["--headless=new", "--remote-debugging-port=0", "--disable-gpu", "--disable-dev-shm-usage"])
+            .args(["--no-first-run", "--disable-background-networking", "--hide-scrollbars"])
+            // Chromium's own sandbox can't start as root, nor in most containers. Only our own pages are opened.
+            .arg("--no-sandbox")
+            .arg("--host-resolver-rules=MAP evil.example 127.0.0.1, MAP outbox.example 127.0.0.1")
+            .arg(format!("--user-data-dir={}", profile.path().display()))
+            .arg("about:blank")
+            .env("HOME", profile.path())
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped());
+        let mut child = starter.start(command).expect("the browser starts");
         let mut lines = BufReader::new(child.stderr.take().expect("a pipe")).lines();
         let url =
             lines.by_ref().find_map(|line| Some(line.ok()?.strip_prefix("DevTools listening on ")?.trim().to_owned()));
@@ -71,7 +68,7 @@ impl Browser {
         for domain in ["Page", "Runtime", "Log"] {
             browser.call(&format!("{domain}.enable"), json!({}));
         }
-        Some(browser)
+        browser
     }
 
     /// Runs one command of the protocol.

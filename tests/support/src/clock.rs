@@ -12,17 +12,13 @@ pub struct FakeClock {
 }
 
 impl FakeClock {
-    /// Makes a correct clock. If libfaketime is missing, it prints one line and answers nothing; in CI (`CI` is set) it
-    /// fails.
-    pub fn new() -> Option<FakeClock> {
-        crate::needs("libfaketime");
-        let Some(library) = library() else {
-            crate::skip("libfaketime is missing; on Debian, apt-get install libfaketime");
-            return None;
-        };
+    /// Returns a clock with the correct time.
+    pub fn start() -> FakeClock {
+        let library =
+            library().unwrap_or_else(|| crate::skip("libfaketime: install it (Debian: apt install libfaketime)"));
         let clock = FakeClock { library, folder: new_folder(&std::env::temp_dir()) };
         clock.set(0);
-        Some(clock)
+        clock
     }
 
     /// Sets the clock ahead of the machine's by this many seconds; a negative number sets it behind.

@@ -15,20 +15,18 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Mounts the disk. If this user may not mount, it prints one line and answers nothing; in CI (`CI` is set) it
-    /// fails.
-    pub fn mount(megabytes: u32) -> Option<SmallDisk> {
+    /// Mounts the disk, or skips the test if this user may not.
+    pub fn mount(megabytes: u32) -> SmallDisk {
         sweep();
         let folder = std::env::temp_dir().join(format!("{PREFIX}{}", std::process::id()));
         fs::create_dir_all(&folder).expect("a folder to mount on");
         let options = format!("size={megabytes}m,mode=0777");
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(&folder).output();
         if mounted.as_ref().is_ok_and(|output| output.status.success()) {
-            return Some(SmallDisk { folder });
+            return SmallDisk { folder };
         }
         let _ = fs::remove_dir(&folder);
-        crate::skip(&format!("a small disk cannot be mounted, which takes root: {mounted:?}"));
-        None
+        crate::skip("the privilege to mount a tmpfs: run the tests as root, outside an unprivileged container")
     }
 
     pub fn folder(&self) -> &Path {
@@ -64,7 +62,7 @@ fn sweep() {
     for entry in fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let pid = name.to_str().and_then(|name| name.strip_prefix(PREFIX)).and_then(|pid| pid.parse::<u32>().ok());
-        if pid.is_some_and(|pid| !Path::new(&format!("/proc/{pid}")).exists()) {
+        if pid.is_some_and(crate::process::has_exited) {
             unmount(&entry.path());
         }
     }

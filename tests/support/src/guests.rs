@@ -1,43 +1,53 @@
-//! Paths of the components that tests run, built on first use.
+//! Paths of the components that tests run.
 
-use std::collections::HashMap;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
+
+use crate::{binary, repository, skip};
 
 const TARGET: &str = "wasm32-wasip2";
 
-/// The component `name` of `tests/guests`. If it cannot be built, it panics with one line that says what to do: a
-/// missing tool is a failure, never a skip.
+/// The component `name` of `tests/guests`, which is built on first use.
 pub fn guest(name: &str) -> PathBuf {
-    component("tests/guests", name)
+    static BUILT: OnceLock<Result<(), String>> = OnceLock::new();
+    match BUILT.get_or_init(build_guests) {
+        Ok(()) => {}
+        Err(errors)
+            if errors.contains("can't find crate for `std`") || errors.contains("can't find crate for `core`") =>
+        {
+            skip(&format!("Rust's target {TARGET}: run `rustup target add {TARGET}`"))
+        }
+        Err(errors) => panic!("tests/guests can't be built:\n{errors}"),
+    }
+    let file = target_dir().join(TARGET).join("release").join(format!("{}.wasm", name.replace('-', "_")));
+    // Cargo writes underscores in the file name of a library, but not in that of a program.
+    let file = if file.exists() { file } else { file.with_file_name(format!("{name}.wasm")) };
+    assert!(file.exists(), "tests/guests builds no component {name:?}");
+    file
 }
 
-/// The plugin `plugins/NAME`, ready to be copied into a plugin folder.
+/// The committed component of a built-in plugin. `tests/build-plugins --check` compares it with its source.
 pub fn plugin(name: &str) -> PathBuf {
-    component(&format!("plugins/{name}"), name)
+    repository().join("plugins").join(name).with_extension("wasm")
 }
 
-/// A ready plugin of another language, by `tests/build-plugins`. If its tools are missing, it names them and answers
-/// nothing; in CI it fails.
-pub fn ready(name: &str) -> Option<PathBuf> {
-    crate::needs("the tools of another language");
-    let mut command = Command::new(crate::repository().join("tests/build-plugins"));
-    // Plugins in Go and JavaScript are built by an outboxd: the one beside the running test.
-    let test = std::env::current_exe().unwrap_or_default();
-    let outboxd = test.ancestors().nth(2).map(|folder| folder.join("outboxd")).filter(|outboxd| outboxd.exists());
-    if let Some(outboxd) = outboxd {
-        command.env("OUTBOXD", outboxd);
+/// An example plugin in another language, which `tests/build-plugins` builds on first use.
+pub fn example(name: &str) -> PathBuf {
+    static BUILT: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let (mut built, folder) = (BUILT.lock().unwrap_or_else(PoisonError::into_inner), target_dir().join("examples"));
+    if !built.contains(name) {
+        let mut command = Command::new(repository().join("tests/build-plugins"));
+        let output = command.env("OUTBOXD", binary()).arg("--into").arg(&folder).arg(name).output().expect("it runs");
+        // The script has this exit code if it can't install a toolchain.
+        if output.status.code() == Some(77) {
+            skip(&format!("the toolchain of plugins/{name}: run `tests/build-plugins {name}` to see what is missing"));
+        }
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        built.insert(name.into());
     }
-    let output = command.arg(name).output();
-    let output = output.unwrap_or_else(|error| panic!("tests/build-plugins cannot be started: {error}"));
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
-    if said.contains("SKIPPED") {
-        crate::skip(said.trim());
-        return None;
-    }
-    Some(crate::repository().join("plugins").join(name).with_extension("wasm"))
+    folder.join(name).with_extension("wasm")
 }
 
 /// The same component with other bytes: a custom section is added at its end.
@@ -49,59 +59,20 @@ pub fn marked(component: &[u8], mark: &str) -> Vec<u8> {
     marked
 }
 
-/// Builds the Cargo workspace `folder` once in this process; Cargo itself keeps several test processes apart.
-fn component(folder: &str, name: &str) -> PathBuf {
-    static BUILT: LazyLock<Mutex<HashMap<String, Result<(), String>>>> = LazyLock::new(Mutex::default);
-
-    let outcome = {
-        let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
-        built.entry(folder.to_string()).or_insert_with(|| build(folder)).clone()
-    };
-    if let Err(error) = outcome {
-        panic!("{error}");
-    }
-    let file = target_dir().join(TARGET).join("release").join(format!("{}.wasm", name.replace('-', "_")));
-    // Cargo writes underscores in the file name of a library, but not in that of a program.
-    let file = if file.exists() { file } else { file.with_file_name(format!("{name}.wasm")) };
-    assert!(file.exists(), "{folder} builds no component {name:?}");
-    file
-}
-
-fn build(folder: &str) -> Result<(), String> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
-    if folder.starts_with("plugins") {
-        // Cargo hashes the wrapper's path into the component.
-        command.env_remove("RUSTC_WORKSPACE_WRAPPER");
-    }
-    let output = command
+fn build_guests() -> Result<(), String> {
+    let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args(["build", "--quiet", "--release", "--locked", "--target", TARGET])
         .arg("--manifest-path")
-        .arg(crate::repository().join(folder).join("Cargo.toml"))
+        .arg(repository().join("tests/guests/Cargo.toml"))
         .arg("--target-dir")
         .arg(target_dir())
         // The caller's flags are for the host's code: coverage or a linker's flags would break the guest.
-        .env("RUSTFLAGS", without_paths())
+        .env("RUSTFLAGS", "")
         .env_remove("CARGO_ENCODED_RUSTFLAGS")
         .env_remove("CARGO_BUILD_TARGET")
         .output()
-        .map_err(|error| format!("cargo, needed to build {folder}, cannot be started: {error}"))?;
-    if output.status.success() {
-        return Ok(());
-    }
-    let errors = String::from_utf8_lossy(&output.stderr);
-    if errors.contains("can't find crate for `std`") || errors.contains("can't find crate for `core`") {
-        return Err(format!("{folder} needs the target {TARGET}: run `rustup target add {TARGET}`"));
-    }
-    Err(format!("{folder} cannot be built:\n{errors}"))
-}
-
-/// Flags that keep the paths of this machine out of a component: the same sources give the same bytes everywhere.
-/// `tests/build-plugins` has the same ones.
-fn without_paths() -> String {
-    let cargo = std::env::var("CARGO_HOME").ok().filter(|home| !home.is_empty());
-    let cargo = cargo.unwrap_or_else(|| format!("{}/.cargo", std::env::var("HOME").unwrap_or_default()));
-    format!("--remap-path-prefix={}=/outboxd --remap-path-prefix={cargo}=/cargo", crate::repository().display())
+        .map_err(|error| format!("cargo can't be started: {error}"))?;
+    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
 }
 
 /// The folder is not the host's target folder, so that neither build discards the other's results.

@@ -1,20 +1,29 @@
-//! The parts that test targets share: components, targets of deliveries, databases, waits.
+//! What the test suites share: the binary, components, receivers, databases and other servers.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 pub mod browser;
 pub mod clock;
+pub mod daemon;
 pub mod disk;
+pub mod docs;
 pub mod generated;
 pub mod guests;
+pub mod http;
+pub mod incidents;
 pub mod ledger;
 pub mod mysql;
+pub mod nginx;
 pub mod pgbouncer;
+pub mod port;
 pub mod postgres;
 pub mod process;
 pub mod proxy;
 pub mod receiver;
+pub mod redis;
+pub mod sql;
+pub mod stage;
 pub mod tools;
 
 /// The repository's root. Cargo names it at run time, so clones that share a target folder also share compiled tests.
@@ -24,29 +33,37 @@ pub fn repository() -> PathBuf {
     root.expect("a package of the repository").to_path_buf()
 }
 
-/// Polls `condition` until it holds; answers whether it did within `at_most`.
+/// The `outboxd` binary that Cargo has built with the running test.
+pub fn binary() -> PathBuf {
+    let test = std::env::current_exe().expect("the path of this test");
+    test.ancestors().nth(2).expect("tests are in PROFILE/deps").join("outboxd")
+}
+
+/// Polls `condition` until it holds, and returns whether it did within `at_most`.
 pub fn wait_for(at_most: Duration, mut condition: impl FnMut() -> bool) -> bool {
     let deadline = Instant::now() + at_most;
-    while !condition() {
+    loop {
+        let started = Instant::now();
+        if condition() {
+            return true;
+        }
         if Instant::now() >= deadline {
             return false;
         }
-        std::thread::sleep(Duration::from_millis(20));
+        // A condition that starts a process would otherwise take the CPU from the work that it waits for.
+        std::thread::sleep(started.elapsed().clamp(Duration::from_millis(20), Duration::from_millis(250)));
     }
-    true
 }
 
-/// Prints which test cannot run here, and why. In CI (`CI` is set) no test may be skipped, so it fails there.
-pub fn skip(why: &str) {
-    assert!(std::env::var_os("CI").is_none(), "{why}; in CI nothing is skipped");
-    println!("SKIPPED: {why}");
+/// Ends a test that can't run on this machine. `needs` says what is missing and how to get it.
+///
+/// The test fails, since it has checked nothing. `tests/core` and `tests/all` list it as skipped instead, except in CI.
+pub fn skip(needs: &str) -> ! {
+    panic!("SKIPPED, needs {needs}")
 }
 
-/// Every helper that starts somebody else's program calls this: `tests/quick` runs none, and leaves out the tests that
-/// do.
-pub fn needs(program: &str) {
-    assert!(
-        std::env::var_os("OUTBOXD_TEST_QUICK").is_none(),
-        "this needs {program}: `tests/quick` is to leave it out by name"
-    );
+/// Reads a number from the environment, such as a seed or the size of a long run.
+pub fn setting<T: std::str::FromStr>(name: &str) -> Option<T> {
+    let text = std::env::var(name).ok()?;
+    Some(text.trim().parse().unwrap_or_else(|_| panic!("{name} is {text:?}: expected a whole number")))
 }

@@ -4,7 +4,6 @@
 //! folder of its own, lets `root` in without a password, and ends with the tests.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -13,6 +12,7 @@ use std::time::Duration;
 
 use sqlx::{AssertSqlSafe, Connection, MySqlConnection};
 
+use crate::port::reserve_port;
 use crate::postgres::{block_on, new_folder, run, unprivileged};
 use crate::process::{SIGCONT, SIGKILL, SIGSTOP, SIGTERM, Starter, send_signal};
 use crate::proxy::Proxy;
@@ -45,10 +45,8 @@ impl TestMySql {
     pub fn shared() -> &'static TestMySql {
         static SHARED: OnceLock<TestMySql> = OnceLock::new();
         SHARED.get_or_init(|| {
-            let free =
-                TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port");
             let settings = ["innodb-flush-log-at-trx-commit=0", "skip-log-bin", "innodb-file-per-table=0"];
-            Self::with(&settings, Some(free.port()))
+            Self::with(&settings, Some(reserve_port()))
         })
     }
 
@@ -140,9 +138,8 @@ impl TestMySql {
     }
 
     fn with(settings: &[&str], port: Option<u16>) -> Self {
-        crate::needs("MariaDB");
-        let folder = new_folder(&std::env::temp_dir());
-        run(Command::new("cp").arg("-a").arg(template()).arg(folder.join("data")));
+        let (template, folder) = (template(), new_folder(&std::env::temp_dir()));
+        run(Command::new("cp").arg("-a").arg(template).arg(folder.join("data")));
         let settings = settings.iter().map(|setting| format!("--{setting}")).collect();
         let (starter, child, databases) = Default::default();
         let server = TestMySql { folder, settings, starter, child, databases, port };
@@ -180,12 +177,10 @@ impl Drop for TestMySql {
 }
 
 fn program() -> PathBuf {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut installed = std::env::split_paths(&path).chain(["/usr/sbin".into()]).map(|folder| folder.join("mariadbd"));
     let named = std::env::var_os("OUTBOXD_TEST_MYSQLD").map(PathBuf::from);
-    named.or_else(|| installed.find(|program| program.exists())).expect(
-        "no MariaDB found: install the server (Debian: apt-get install mariadb-server) or set OUTBOXD_TEST_MYSQLD",
-    )
+    named.or_else(|| crate::tools::find("mariadbd")).unwrap_or_else(|| {
+        crate::skip("MariaDB: install the server (Debian: apt install mariadb-server), or set OUTBOXD_TEST_MYSQLD")
+    })
 }
 
 /// A program of the server's with its files in `folder`. A starting server empties its folder of temporary tables, so
@@ -202,8 +197,8 @@ fn command_in(program: &Path, folder: &Path) -> Command {
 fn template() -> &'static Path {
     static TEMPLATE: OnceLock<PathBuf> = OnceLock::new();
     TEMPLATE.get_or_init(|| {
-        let folder = new_folder(&std::env::temp_dir());
-        if TestMySql::is_mariadb() {
+        let (is_mariadb, folder) = (TestMySql::is_mariadb(), new_folder(&std::env::temp_dir()));
+        if is_mariadb {
             let install = program().with_file_name("../bin/mariadb-install-db");
             run(command_in(&install, &folder).args(["--auth-root-authentication-method=normal", "--skip-test-db"]));
         } else {

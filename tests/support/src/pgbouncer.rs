@@ -5,38 +5,39 @@ use std::os::unix::fs::chown;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
-use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::postgres::{TestPostgres, UNPRIVILEGED, is_root, new_folder, unprivileged};
-use crate::process::die_with_thread;
+use crate::process::Starter;
+use crate::tools::program;
 
 const PORT: u16 = 6432;
 
 /// A pooler in front of the shared server. Ends with the test process.
 pub struct TestPgBouncer {
     folder: PathBuf,
+    _child: Child,
+    _starter: Starter,
 }
 
 impl TestPgBouncer {
-    /// The one pooler of this process in transaction mode, with two connections per database; nothing if PgBouncer is
-    /// not installed.
-    pub fn shared() -> Option<&'static TestPgBouncer> {
-        static SHARED: OnceLock<Option<TestPgBouncer>> = OnceLock::new();
-        SHARED.get_or_init(|| Self::start("pool_mode = transaction\ndefault_pool_size = 2")).as_ref()
+    /// The one pooler of this process in transaction mode, with two connections per database.
+    pub fn shared() -> &'static TestPgBouncer {
+        static SHARED: OnceLock<TestPgBouncer> = OnceLock::new();
+        SHARED.get_or_init(|| Self::start("pool_mode = transaction\ndefault_pool_size = 2"))
     }
 
     /// The pooler in session mode, its default: each client keeps a server connection until it leaves.
-    pub fn of_sessions() -> Option<&'static TestPgBouncer> {
-        static SHARED: OnceLock<Option<TestPgBouncer>> = OnceLock::new();
-        SHARED.get_or_init(|| Self::start("pool_mode = session\ndefault_pool_size = 20")).as_ref()
+    pub fn of_sessions() -> &'static TestPgBouncer {
+        static SHARED: OnceLock<TestPgBouncer> = OnceLock::new();
+        SHARED.get_or_init(|| Self::start("pool_mode = session\ndefault_pool_size = 20"))
     }
 
     /// The pooler in statement mode, which allows no transactions.
-    pub fn of_statements() -> Option<&'static TestPgBouncer> {
-        static SHARED: OnceLock<Option<TestPgBouncer>> = OnceLock::new();
-        SHARED.get_or_init(|| Self::start("pool_mode = statement\ndefault_pool_size = 2")).as_ref()
+    pub fn of_statements() -> &'static TestPgBouncer {
+        static SHARED: OnceLock<TestPgBouncer> = OnceLock::new();
+        SHARED.get_or_init(|| Self::start("pool_mode = statement\ndefault_pool_size = 2"))
     }
 
     /// The URL of a server's database, through the pooler.
@@ -50,8 +51,8 @@ impl TestPgBouncer {
         self.folder.join(format!(".s.PGSQL.{PORT}"))
     }
 
-    fn start(mode: &str) -> Option<Self> {
-        let (program, server) = (program()?, TestPostgres::shared());
+    fn start(mode: &str) -> Self {
+        let (program, server) = (program("pgbouncer", "pgbouncer"), TestPostgres::shared());
         let folder = new_folder(&std::env::temp_dir());
         let settings = format!(
             "[databases]\n* = host={} user=postgres\n[pgbouncer]\nlisten_addr =\nunix_socket_dir = {}\nlisten_port = {PORT}\nauth_type = any\n\
@@ -68,9 +69,9 @@ impl TestPgBouncer {
         let mut command = Command::new(program);
         command.arg("--quiet").arg(&file).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         unprivileged(&mut command);
-        die_with_thread(&mut command, libc::SIGINT);
-        keep(command);
-        let pooler = TestPgBouncer { folder };
+        let starter = Starter::new();
+        let pooler =
+            TestPgBouncer { folder, _child: starter.start(command).expect("start pgbouncer"), _starter: starter };
         let deadline = Instant::now() + Duration::from_secs(20);
         while !pooler.socket().exists() {
             assert!(
@@ -80,29 +81,6 @@ impl TestPgBouncer {
             );
             thread::sleep(Duration::from_millis(10));
         }
-        Some(pooler)
+        pooler
     }
-}
-
-/// Starts the command on a thread that lives as long as the process: the signal at the parent's death comes when the
-/// thread ends.
-fn keep(mut command: Command) {
-    let (started, starts) = channel();
-    let work = move || {
-        let child: std::io::Result<Child> = command.spawn();
-        let _ = started.send(child.as_ref().map(Child::id).map_err(|error| error.to_string()));
-        if let Ok(mut child) = child {
-            let _ = child.wait();
-        }
-    };
-    thread::Builder::new().name("keep pgbouncer".into()).spawn(work).expect("spawn");
-    starts.recv().expect("the keeper answers").expect("start pgbouncer");
-}
-
-fn program() -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path)
-        .chain(["/usr/sbin".into()])
-        .map(|folder| folder.join("pgbouncer"))
-        .find(|file| file.exists())
 }

@@ -1,24 +1,22 @@
 //! A real PostgreSQL as a child of the test process.
 //!
-//! The server listens on a Unix socket in a folder of its own, and ends with the thread that keeps it, also when the
-//! tests are killed. If the tests run as root, it runs under another uid, since PostgreSQL refuses root.
+//! The server listens on a Unix socket in a folder of its own, and ends with the tests, also when they
+//! are killed. If the tests run as root, it runs under another uid, since PostgreSQL refuses root.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
 
 use crate::clock::FakeClock;
-use crate::process::{die_with_thread, send_signal};
+use crate::process::{Starter, has_exited, send_signal, user_id};
 
 /// The uid of `nobody`, which every system has.
 pub const UNPRIVILEGED: u32 = 65534;
@@ -35,7 +33,12 @@ const FOLDER_PREFIX: &str = "obx-";
 /// A server that a test may kill, freeze and restart. Removed when dropped.
 pub struct TestPostgres {
     folder: PathBuf,
-    keeper: Mutex<Sender<Order>>,
+    sync: Sync,
+    settings: Vec<String>,
+    /// The additional variables of its environment.
+    environment: Vec<(&'static str, String)>,
+    starter: Starter,
+    child: Mutex<Option<Child>>,
     databases: AtomicU32,
     port: u16,
 }
@@ -50,12 +53,12 @@ enum Sync {
 impl TestPostgres {
     /// Starts a server and waits until it answers.
     pub fn start() -> Self {
-        Self::with_sync(Sync::On, &[], &std::env::temp_dir())
+        Self::with(Sync::On, &[], &std::env::temp_dir(), Vec::new())
     }
 
     /// Starts a server with further settings, each `name=value`.
     pub fn start_with(settings: &[&str]) -> Self {
-        Self::with_sync(Sync::On, settings, &std::env::temp_dir())
+        Self::with(Sync::On, settings, &std::env::temp_dir(), Vec::new())
     }
 
     /// Starts a server that also listens on this port of 127.0.0.1.
@@ -65,39 +68,34 @@ impl TestPostgres {
 
     /// Starts a streaming standby of this server.
     pub fn standby(&self) -> Self {
-        let (programs, folder) = (Self::found(), new_folder(&std::env::temp_dir()));
+        let (programs, folder) = (Self::programs(), new_folder(&std::env::temp_dir()));
         let mut backup = Command::new(programs.join("pg_basebackup"));
         backup.args(["--username=postgres", "--checkpoint=fast", "--no-sync", "--write-recovery-conf", "--host"]);
         backup.arg(&self.folder).arg("--pgdata").arg(folder.join("data")).current_dir(&folder).env("HOME", &folder);
         unprivileged(&mut backup);
         run(&mut backup);
-        Self::over(folder, programs, Sync::On, &[], Vec::new())
-    }
-
-    /// Starts a server of another version, whose programs are in the folder `programs`.
-    pub fn start_of(programs: PathBuf, settings: &[&str]) -> Self {
-        Self::with(programs, Sync::On, settings, &std::env::temp_dir(), Vec::new())
+        Self::over(folder, Sync::On, &[], Vec::new())
     }
 
     /// Starts a server with its data under the folder `parent`, for example on a small disk. The path must be short,
     /// since it also holds the socket.
     pub fn start_in(parent: &Path, settings: &[&str]) -> Self {
-        Self::with_sync(Sync::On, settings, parent)
+        Self::with(Sync::On, settings, parent, Vec::new())
     }
 
     /// Starts a server that uses `clock`. No test may crash it, since it does not wait for its disk.
     pub fn start_by(clock: &FakeClock) -> Self {
-        Self::with(Self::found(), Sync::Off, &[], &std::env::temp_dir(), clock.environment().into())
+        Self::with(Sync::Off, &[], &std::env::temp_dir(), clock.environment().into())
     }
 
     /// The server that all tests of this process share if they only need a database of their own.
     pub fn shared() -> &'static TestPostgres {
         static SHARED: OnceLock<TestPostgres> = OnceLock::new();
-        SHARED.get_or_init(|| Self::with_sync(Sync::Off, &[], &std::env::temp_dir()))
+        SHARED.get_or_init(|| Self::with(Sync::Off, &[], &std::env::temp_dir(), Vec::new()))
     }
 
-    /// The folder of the server's programs: `OUTBOXD_TEST_PG_BIN`, then PATH, then Debian's place for them.
-    pub fn programs() -> Option<PathBuf> {
+    /// The folder of the server's programs: `OUTBOXD_TEST_PG_BIN`, then Debian's place for them, then PATH.
+    pub fn programs() -> PathBuf {
         let named = std::env::var_os("OUTBOXD_TEST_PG_BIN").map(PathBuf::from);
         let path = std::env::var_os("PATH").unwrap_or_default();
         let debian =
@@ -107,6 +105,11 @@ impl TestPostgres {
             .chain(debian)
             .chain(std::env::split_paths(&path))
             .find(|folder| folder.join("initdb").exists() && folder.join("postgres").exists())
+            .unwrap_or_else(|| {
+                crate::skip(
+                    "PostgreSQL: install the server (Debian: apt install postgresql), or set OUTBOXD_TEST_PG_BIN",
+                )
+            })
     }
 
     /// The URL of the server's first database.
@@ -146,7 +149,7 @@ impl TestPostgres {
 
     /// The postmaster's process id.
     pub fn pid(&self) -> u32 {
-        self.ask(Task::Pid)
+        self.child().as_ref().map_or(0, Child::id)
     }
 
     /// Kills the postmaster (signal 9) and waits until it is gone. Its backends notice soon after.
@@ -157,12 +160,16 @@ impl TestPostgres {
     /// Ends the postmaster with one of PostgreSQL's signals (SIGINT fast, SIGQUIT immediate) and waits until it is
     /// gone.
     pub fn stop_with(&self, signal: i32) {
-        self.ask(Task::Stop(signal));
+        if let Some(mut child) = self.child().take() {
+            send_signal(child.id(), signal);
+            // An unreaped postmaster would keep its lock file.
+            let _ = child.wait();
+        }
     }
 
     /// Starts the server again after a kill, and waits until it answers.
     pub fn restart(&self) {
-        self.ask(Task::Start);
+        self.spawn();
         self.wait_until_ready();
     }
 
@@ -193,51 +200,18 @@ impl TestPostgres {
         fs::read_to_string(self.folder.join("log")).unwrap_or_default()
     }
 
-    fn with_sync(sync: Sync, settings: &[&str], parent: &Path) -> Self {
-        Self::with(Self::found(), sync, settings, parent, Vec::new())
-    }
-
-    fn found() -> PathBuf {
-        Self::programs().expect(
-            "no PostgreSQL found: install the server (Debian: apt-get install postgresql) or set OUTBOXD_TEST_PG_BIN",
-        )
-    }
-
-    fn with(
-        programs: PathBuf,
-        sync: Sync,
-        settings: &[&str],
-        parent: &Path,
-        environment: Vec<(&'static str, String)>,
-    ) -> Self {
-        crate::needs("PostgreSQL");
-        let folder = new_folder(parent);
-        run(Command::new("cp").arg("-a").arg(template(&programs)).arg(folder.join("data")));
-        Self::over(folder, programs, sync, settings, environment)
+    fn with(sync: Sync, settings: &[&str], parent: &Path, environment: Vec<(&'static str, String)>) -> Self {
+        let (template, folder) = (template(), new_folder(parent));
+        run(Command::new("cp").arg("-a").arg(template).arg(folder.join("data")));
+        Self::over(folder, sync, settings, environment)
     }
 
     /// Starts a server on the data in `folder`.
-    fn over(
-        folder: PathBuf,
-        programs: PathBuf,
-        sync: Sync,
-        settings: &[&str],
-        environment: Vec<(&'static str, String)>,
-    ) -> Self {
+    fn over(folder: PathBuf, sync: Sync, settings: &[&str], environment: Vec<(&'static str, String)>) -> Self {
         let port = settings.iter().find_map(|setting| setting.strip_prefix("port=")?.parse().ok()).unwrap_or(PORT);
-        let (orders, received) = channel();
-        let server = Server {
-            programs,
-            folder: folder.clone(),
-            sync,
-            settings: settings.iter().map(|setting| setting.to_string()).collect(),
-            environment,
-            child: None,
-        };
-        // The signal at the parent's death comes when the starting thread ends, so this thread lives as long as the
-        // fixture.
-        thread::Builder::new().name("keep postgres".into()).spawn(move || server.obey(&received)).expect("spawn");
-        let postgres = TestPostgres { folder, keeper: Mutex::new(orders), databases: AtomicU32::new(0), port };
+        let settings = settings.iter().map(|setting| setting.to_string()).collect();
+        let (starter, child, databases) = (Starter::ending_with(libc::SIGQUIT), Mutex::default(), AtomicU32::new(0));
+        let postgres = TestPostgres { folder, sync, settings, environment, starter, child, databases, port };
         postgres.restart();
         postgres
     }
@@ -262,7 +236,7 @@ impl TestPostgres {
                 Err(_) => thread::sleep(Duration::from_millis(20)),
             }
             // Backends of a killed postmaster may still have held the shared memory during the first try.
-            self.ask(Task::Start);
+            self.spawn();
         }
     }
 
@@ -273,64 +247,14 @@ impl TestPostgres {
         }
     }
 
-    fn ask(&self, task: Task) -> u32 {
-        let (answer, answered) = channel();
-        let keeper = self.keeper.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        keeper.send(Order { task, answer }).expect("the keeper lives");
-        drop(keeper);
-        answered.recv().expect("the keeper answers")
-    }
-}
-
-impl Drop for TestPostgres {
-    fn drop(&mut self) {
-        self.thaw();
-        self.stop_with(libc::SIGQUIT);
-        let _ = fs::remove_dir_all(&self.folder);
-    }
-}
-
-struct Order {
-    task: Task,
-    answer: Sender<u32>,
-}
-
-enum Task {
-    Start,
-    Stop(i32),
-    Pid,
-}
-
-/// The state of the keeper's thread.
-struct Server {
-    programs: PathBuf,
-    folder: PathBuf,
-    sync: Sync,
-    settings: Vec<String>,
-    /// The additional variables of its environment.
-    environment: Vec<(&'static str, String)>,
-    child: Option<Child>,
-}
-
-impl Server {
-    fn obey(mut self, orders: &Receiver<Order>) {
-        while let Ok(order) = orders.recv() {
-            match order.task {
-                Task::Start => self.start(),
-                Task::Stop(signal) => self.stop(signal),
-                Task::Pid => {}
-            }
-            let _ = order.answer.send(self.child.as_ref().map_or(0, Child::id));
-        }
-        self.stop(libc::SIGQUIT);
-    }
-
-    fn start(&mut self) {
-        if self.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None))) {
+    /// Starts the postmaster, unless it is running.
+    fn spawn(&self) {
+        let mut child = self.child();
+        if child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None))) {
             return;
         }
         let log = fs::File::options().create(true).append(true).open(self.folder.join("log")).expect("open the log");
-        let mut command = Command::new(self.programs.join("postgres"));
+        let mut command = Command::new(Self::programs().join("postgres"));
         command.arg("-D").arg(self.folder.join("data")).arg("-k").arg(&self.folder);
         let mut settings =
             vec!["listen_addresses=", "max_connections=200", "shared_buffers=64MB", "max_prepared_transactions=10"];
@@ -344,25 +268,27 @@ impl Server {
         command.envs(self.environment.iter().cloned());
         command.env("LC_ALL", "C").stdin(Stdio::null()).stdout(log.try_clone().expect("clone")).stderr(log);
         unprivileged(&mut command);
-        die_with_thread(&mut command, libc::SIGINT);
-        self.child = Some(command.spawn().expect("start postgres"));
+        *child = Some(self.starter.start(command).expect("start postgres"));
     }
 
-    fn stop(&mut self, signal: i32) {
-        if let Some(mut child) = self.child.take() {
-            send_signal(child.id(), signal);
-            // An unreaped postmaster would keep its lock file.
-            let _ = child.wait();
-        }
+    fn child(&self) -> MutexGuard<'_, Option<Child>> {
+        self.child.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A freshly initialised data folder, made once per process and version, and copied for each server.
-fn template(programs: &Path) -> PathBuf {
-    static TEMPLATES: Mutex<BTreeMap<PathBuf, PathBuf>> = Mutex::new(BTreeMap::new());
-    let mut templates = TEMPLATES.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let template = templates.entry(programs.to_path_buf()).or_insert_with(|| {
-        let folder = new_folder(&std::env::temp_dir());
+impl Drop for TestPostgres {
+    fn drop(&mut self) {
+        self.thaw();
+        self.stop_with(libc::SIGQUIT);
+        let _ = fs::remove_dir_all(&self.folder);
+    }
+}
+
+/// A freshly initialised data folder, made once per process and copied for each server.
+fn template() -> &'static Path {
+    static TEMPLATE: OnceLock<PathBuf> = OnceLock::new();
+    TEMPLATE.get_or_init(|| {
+        let (programs, folder) = (TestPostgres::programs(), new_folder(&std::env::temp_dir()));
         let data = folder.join("data");
         let mut command = Command::new(programs.join("initdb"));
         command.arg("-D").arg(&data).args([
@@ -380,8 +306,7 @@ fn template(programs: &Path) -> PathBuf {
         unprivileged(&mut command);
         run(&mut command);
         data
-    });
-    template.clone()
+    })
 }
 
 /// Makes a folder that belongs to the server's user. The name is short, since a socket's path has at most 107 bytes.
@@ -406,14 +331,14 @@ fn sweep() {
         let name = entry.file_name();
         let Some(rest) = name.to_str().and_then(|name| name.strip_prefix(FOLDER_PREFIX)) else { continue };
         let Some(pid) = rest.split('-').next().and_then(|pid| pid.parse::<u32>().ok()) else { continue };
-        if !Path::new(&format!("/proc/{pid}")).exists() {
+        if has_exited(pid) {
             let _ = fs::remove_dir_all(entry.path());
         }
     }
 }
 
 pub fn is_root() -> bool {
-    fs::metadata("/proc/self").is_ok_and(|own| std::os::unix::fs::MetadataExt::uid(&own) == 0)
+    user_id() == 0
 }
 
 pub fn unprivileged(command: &mut Command) {

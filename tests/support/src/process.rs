@@ -1,12 +1,10 @@
 //! Processes that tests start: tests can signal them, and they end with the test.
 
-use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Mutex, PoisonError};
 use std::{io, thread};
 
-pub use libc::{SIGCONT, SIGINT, SIGKILL, SIGQUIT, SIGSTOP, SIGTERM};
+pub use libc::{SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGSTOP, SIGTERM};
 
 /// Sends a signal to a child of the tests that was not waited for yet.
 #[allow(unsafe_code, reason = "kill takes no pointers")]
@@ -16,45 +14,44 @@ pub fn send_signal(pid: u32, signal: i32) {
     }
 }
 
-/// Makes the child get `signal` when the thread that starts it ends, also when the tests are killed. A change of uid
-/// would clear the setting, but `pre_exec` runs after `uid`.
-#[allow(unsafe_code, reason = "pre_exec is unsafe; prctl is async-signal-safe")]
-pub fn die_with_thread(command: &mut Command, signal: i32) {
-    unsafe {
-        command.pre_exec(move || match libc::prctl(libc::PR_SET_PDEATHSIG, signal) {
-            0 => Ok(()),
-            _ => Err(std::io::Error::last_os_error()),
-        });
-    }
+#[allow(unsafe_code, reason = "kill takes no pointers, and signal 0 is not sent")]
+pub(crate) fn has_exited(pid: u32) -> bool {
+    let failed = unsafe { libc::kill(pid as libc::pid_t, 0) } != 0;
+    failed && io::Error::last_os_error().raw_os_error() == Some(libc::ESRCH)
+}
+
+#[allow(unsafe_code, reason = "geteuid can't fail")]
+pub(crate) fn user_id() -> u32 {
+    unsafe { libc::geteuid() }
 }
 
 /// A thread that starts children for others, so that they live exactly as long as this value.
 pub struct Starter {
-    orders: Mutex<Sender<Order>>,
+    orders: Sender<(Command, Sender<io::Result<Child>>)>,
 }
 
-type Order = (Command, Sender<io::Result<Child>>);
-
 impl Starter {
-    /// Starts the thread. Its children are killed (signal 9) when the value is dropped, or when the tests are killed.
+    /// Starts the thread. Its children are killed when the value is dropped, or when the tests are killed.
     pub fn new() -> Self {
-        let (orders, received) = channel::<Order>();
-        let obey = move || {
-            for (mut command, answer) in received {
-                die_with_thread(&mut command, SIGKILL);
-                let _ = answer.send(command.spawn());
+        Self::ending_with(SIGKILL)
+    }
+
+    /// The same with another signal, for a server that cleans up after itself.
+    pub fn ending_with(signal: i32) -> Self {
+        let (orders, received) = channel::<(Command, Sender<_>)>();
+        let serve = move || {
+            for (command, result) in received {
+                let _ = result.send(spawn(command, signal));
             }
         };
-        thread::Builder::new().name("start children".into()).spawn(obey).expect("a thread");
-        Starter { orders: Mutex::new(orders) }
+        thread::Builder::new().name("start children".into()).spawn(serve).expect("a thread");
+        Starter { orders }
     }
 
     pub fn start(&self, command: Command) -> io::Result<Child> {
-        let (answer, answered) = channel();
-        let orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
-        orders.send((command, answer)).expect("the starter's thread lives");
-        drop(orders);
-        answered.recv().expect("the starter's thread answers")
+        let (sender, result) = channel();
+        self.orders.send((command, sender)).expect("the starter's thread lives");
+        result.recv().expect("the starter's thread responds")
     }
 }
 
@@ -62,4 +59,39 @@ impl Default for Starter {
     fn default() -> Self {
         Starter::new()
     }
+}
+
+/// Starts a child that gets `signal` when this thread ends. A change of uid would clear the setting, but `pre_exec` runs
+/// after `uid`.
+#[cfg(target_os = "linux")]
+#[allow(unsafe_code, reason = "pre_exec is unsafe; prctl is async-signal-safe")]
+fn spawn(mut command: Command, signal: i32) -> io::Result<Child> {
+    use std::os::unix::process::CommandExt as _;
+    let request = move || match unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, signal) } {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
+    };
+    unsafe { command.pre_exec(request) }.spawn()
+}
+
+/// Other systems have no signal for a parent's death, so the child gets `signal` only when the tests exit normally.
+#[cfg(not(target_os = "linux"))]
+#[allow(unsafe_code, reason = "waitpid accepts a null pointer, and the handler does not unwind")]
+fn spawn(mut command: Command, signal: i32) -> io::Result<Child> {
+    static CHILDREN: std::sync::Mutex<Vec<(u32, i32)>> = std::sync::Mutex::new(Vec::new());
+    extern "C" fn end_children() {
+        for &(pid, signal) in CHILDREN.lock().iter().flat_map(|children| children.iter()) {
+            // Zero means that the ID still belongs to a running child.
+            if unsafe { libc::waitpid(pid as libc::pid_t, std::ptr::null_mut(), libc::WNOHANG) } == 0 {
+                send_signal(pid, signal);
+            }
+        }
+    }
+    let child = command.spawn()?;
+    let mut children = CHILDREN.lock().expect("no holder panics");
+    if children.is_empty() {
+        unsafe { libc::atexit(end_children) };
+    }
+    children.push((child.id(), signal));
+    Ok(child)
 }

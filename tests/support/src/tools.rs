@@ -1,25 +1,50 @@
-//! Tools of other languages, installed by `tests/install-tools` if they are missing.
+//! Finds the programs that tests run, and skips the test if one is missing.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The folder of the tool `name`, installed now if it is missing. If it cannot be installed, it prints the name and
-/// answers nothing; in CI it fails.
-pub fn tool(name: &str) -> Option<PathBuf> {
-    crate::needs(name);
-    let script = crate::repository().join("tests/install-tools");
-    let why = match Command::new(&script).arg(name).output() {
-        Ok(output) if output.status.success() => return Some(folder().join(name)),
-        Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
-        Err(error) => error.to_string(),
-    };
-    crate::skip(&format!("{name} cannot be installed by {script:?}: {why}"));
-    None
+use crate::skip;
+
+/// Returns the folder of the pinned tool `name`. `tests/install-tools` installs it if it is missing.
+pub fn tool(name: &str) -> PathBuf {
+    let mut install = Command::new(crate::repository().join("tests/install-tools"));
+    if !install.arg(name).output().is_ok_and(|output| output.status.success()) {
+        skip(&format!("{name}: run `tests/install-tools {name}` to see why it can't be installed"));
+    }
+    let tools = std::env::var_os("OUTBOXD_TOOLS").map(PathBuf::from);
+    let folder = tools.unwrap_or_else(|| std::env::home_dir().unwrap_or_default().join(".cache/outboxd/tools"));
+    // A server runs as another user, who can't follow a link in root's home.
+    folder.join(name).canonicalize().unwrap_or_else(|_| folder.join(name))
 }
 
-fn folder() -> PathBuf {
-    if let Some(folder) = std::env::var_os("OUTBOXD_TOOLS") {
-        return folder.into();
+/// Returns the path of a program of the system, which Debian has in `package`.
+pub fn program(name: &str, package: &str) -> PathBuf {
+    find(name).unwrap_or_else(|| skip(&format!("{name}: install it (Debian: apt install {package})")))
+}
+
+/// Searches the path, and `/usr/sbin`, which only root has on it.
+pub fn find(name: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let folders = std::env::split_paths(&path).chain([Path::new("/usr/sbin").into()]);
+    folders.map(|folder| folder.join(name)).find(|file| file.is_file())
+}
+
+/// Returns `unshare` with `options`, which must create namespaces that this user may have.
+pub fn unshare(options: &[&str]) -> Command {
+    let command = || {
+        let mut command = Command::new("unshare");
+        command.args(options);
+        command
+    };
+    if !command().arg("true").output().is_ok_and(|output| output.status.success()) {
+        skip("Linux namespaces: run the tests as root, outside an unprivileged container");
     }
-    std::env::home_dir().unwrap_or_default().join(".cache/outboxd/tools")
+    command()
+}
+
+/// Skips a test that needs `/proc`, or the options of Linux's programs.
+pub fn linux_only() {
+    if !cfg!(target_os = "linux") {
+        skip("Linux: run the tests in a container or a virtual machine");
+    }
 }

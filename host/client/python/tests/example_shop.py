@@ -40,10 +40,19 @@ class Shop:
         return (self.directory / "log").read_text()
 
 
+def unused_port() -> int:
+    """Returns a port below those that the kernel assigns, so that no connection takes it before the shop does."""
+    for step in range(2000):
+        port = 30000 + (os.getpid() + step) % 2000
+        with socket.socket() as probe:
+            if probe.connect_ex(("127.0.0.1", port)) != 0:
+                return port
+    raise OSError("no free port")
+
+
 @contextmanager
 def running_shop(directory: Path) -> Iterator[Shop]:
-    with socket.create_server(("127.0.0.1", 0)) as unused:
-        port = unused.getsockname()[1]
+    port = unused_port()
     settings = {"RUN_DIR": str(directory), "PORT": str(port), "OUTBOXD_ADMIN": "off", "PYTHONPATH": ""}
     with (directory / "log").open("w") as log:
         process = subprocess.Popen(EXAMPLE / "start", env=os.environ | settings, stdout=log, stderr=log)

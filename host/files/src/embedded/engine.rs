@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::executable::Executable;
 
-/// `tests/build-plugins` builds this file.
+/// `plugins/engine/build` builds this file.
 const BYTES: &[u8] = include_bytes!("../../../../plugins/engine/engine.wasm");
 
 /// The engine's component.

@@ -149,8 +149,8 @@ mod tests {
     #[test]
     fn the_catalog_lists_exactly_the_metrics_that_the_code_records() {
         let pattern = r#"(counter|gauge|histogram)!\("outboxd_[a-z0-9_]+"#;
-        let mut grep = Command::new("git");
-        let output = grep.args(["grep", "--untracked", "-hoE", pattern, "host"]).current_dir(repository()).output();
+        let mut grep = Command::new("grep");
+        let output = grep.args(["-rhoE", "--include=*.rs", pattern, "host"]).current_dir(repository()).output();
         let calls = String::from_utf8(output.unwrap().stdout).unwrap();
 
         let recorded: BTreeSet<&str> = calls.lines().filter_map(|call| call.split('"').nth(1)).collect();

@@ -1,0 +1,128 @@
+//! The receivers in `docs/guides/idempotent-receivers.md` do the work of a message once, even if it comes many times. The code is taken
+//! from the page.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
+use std::sync::Barrier;
+
+use outboxd_test_support::port::reserve_port;
+use outboxd_test_support::postgres::TestPostgres;
+use outboxd_test_support::proxy::Proxy;
+use outboxd_test_support::tools::tool;
+use outboxd_test_support::{guests, wait_for};
+
+use outboxd_test_support::docs::block;
+use outboxd_test_support::sql::{execute, number, tcp_url};
+use outboxd_test_support::stage::{PATIENCE, Stage};
+
+const PAGE: &str = include_str!("../../docs/guides/idempotent-receivers.md");
+
+/// A receiver in its own process group, since `go run` starts another process.
+struct Receiver(Child);
+
+impl Drop for Receiver {
+    fn drop(&mut self) {
+        let group = format!("-{}", self.0.id());
+        let _ = Command::new("kill").args(["-KILL", "--", &group]).stderr(Stdio::null()).status();
+        let _ = self.0.wait();
+    }
+}
+
+/// Posts the message once and answers the status.
+fn post(port: u16, id: &str, body: &str) -> Option<String> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
+    let length = body.len();
+    let head =
+        format!("POST / HTTP/1.1\r\nhost: t\r\nconnection: close\r\nwebhook-id: {id}\r\ncontent-length: {length}");
+    stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).ok()?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).ok()?;
+    Some(answer.split(' ').nth(1)?.to_owned())
+}
+
+/// Number of ids for which requests race.
+const RACES: i64 = 5;
+
+/// Posts one message eight times at once and answers the statuses.
+fn eight_at_once(port: u16, id: &str, body: &str) -> Vec<Option<String>> {
+    let start = Barrier::new(8);
+    let send = || {
+        start.wait();
+        post(port, id, body)
+    };
+    std::thread::scope(|scope| {
+        let requests: Vec<_> = (0..8).map(|_| scope.spawn(send)).collect();
+        requests.into_iter().map(|request| request.join().expect("no panic")).collect()
+    })
+}
+
+fn works_once(heading: &str, file: &str, command: impl FnOnce(&std::path::Path) -> Command) {
+    use std::os::unix::process::CommandExt as _;
+    let stage = Stage::postgres();
+    execute(&stage.database, block(PAGE, "Make receivers idempotent"));
+    execute(&stage.database, "create table invoices (order_id bigint not null)");
+    let proxy = Proxy::before_postgres(TestPostgres::shared().socket_folder());
+    let port = reserve_port();
+    let program = stage.path().join(file);
+    std::fs::write(&program, block(PAGE, heading).replace("8080", &port.to_string())).expect("written");
+    let mut command = command(&program);
+    command.env("DATABASE_URL", tcp_url(&proxy, &stage.database)).process_group(0);
+    let _receiver = Receiver(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it starts"));
+    assert!(wait_for(PATIENCE, || TcpStream::connect(("127.0.0.1", port)).is_ok()), "it never listened");
+    let target = format!("http://127.0.0.1:{port}");
+    let manifest =
+        format!("topics = [\"orders\"]\n[grants]\nhosts = [\"{target}\"]\n[settings]\nurl = \"{target}/\"\n");
+    stage.install("webhook", &guests::plugin("webhook"), &manifest);
+    let id = stage.publish("orders", r#"{"order": 7}"#);
+    let _relay = stage.relay();
+    stage.wait_until(&id, "delivered");
+
+    let again = eight_at_once(port, &id, r#"{"order": 7}"#);
+    // None of the requests finds the id committed, so a receiver that looks before it works would do the work several
+    // times.
+    let fresh: Vec<_> = (8..8 + RACES)
+        .flat_map(|order| eight_at_once(port, &uuid::Uuid::now_v7().to_string(), &format!("{{\"order\": {order}}}")))
+        .collect();
+
+    let all_are_taken = |statuses: &[Option<String>]| statuses.iter().all(|status| status.as_deref() == Some("204"));
+    assert!(all_are_taken(&again), "{again:?}");
+    assert!(all_are_taken(&fresh), "{fresh:?}");
+    assert_eq!(number(&stage.database, "select count(*) from invoices where order_id = 7"), 1);
+    assert_eq!(number(&stage.database, "select count(distinct order_id) from invoices"), 1 + RACES);
+    assert_eq!(number(&stage.database, "select count(*) from invoices"), 1 + RACES);
+}
+
+#[test]
+fn python() {
+    let python = tool("python");
+    works_once("Python", "receiver.py", |program| {
+        let mut command = Command::new(python.join("bin/python"));
+        command.arg(program);
+        command
+    });
+}
+
+#[test]
+fn javascript() {
+    let node = tool("node");
+    works_once("JavaScript", "receiver.js", |program| {
+        let mut command = Command::new("node");
+        command.env("NODE_PATH", node.join("node_modules")).arg(program);
+        command
+    });
+}
+
+#[test]
+fn go() {
+    let (go, path) = (tool("go"), tool("go-pq"));
+    works_once("Go", "receiver.go", |program| {
+        let mut command = Command::new(go.join("bin/go"));
+        // Debian installs Go modules in a GOPATH.
+        command.env("GO111MODULE", "off").env("GOPATH", path).env("GOTOOLCHAIN", "local").env("GOFLAGS", "");
+        // A first build compiles Go's library, which may take longer than a receiver may take to listen.
+        let built = program.with_extension("");
+        assert!(command.args(["build", "-o"]).arg(&built).arg(program).status().expect("go starts").success());
+        Command::new(built)
+    });
+}

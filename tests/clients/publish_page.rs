@@ -1,0 +1,211 @@
+//! Runs the code of the SQL and migration guides. Each block is put into a small program of `publish/`, which places order 7
+//! twice. The second time fails (on PostgreSQL at the commit), and must leave no message.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use outboxd_test_support::mysql::TestMySql;
+use outboxd_test_support::postgres::TestPostgres;
+use outboxd_test_support::proxy::Proxy;
+use outboxd_test_support::tools::tool;
+use serde_json::Value;
+
+use outboxd_test_support::docs::block;
+use outboxd_test_support::sql::{database_name, execute, tcp_url};
+use outboxd_test_support::stage::Stage;
+
+const PAGE: &str =
+    concat!(include_str!("../../docs/guides/publishing-sql.md"), include_str!("../../docs/guides/migrations.md"));
+
+/// A shop with a table of orders. Two orders with the same number make the commit fail.
+struct Shop {
+    stage: Stage,
+    proxy: Option<Proxy>,
+    /// URL for the programs.
+    url: String,
+}
+
+const ORDERS: &str = "create table orders (id bigint primary key deferrable initially deferred)";
+
+impl Shop {
+    fn postgres() -> Shop {
+        let stage = Stage::postgres();
+        let proxy = Proxy::before_postgres(TestPostgres::shared().socket_folder());
+        let url = tcp_url(&proxy, &stage.database);
+        execute(&stage.database, ORDERS);
+        Shop { stage, proxy: Some(proxy), url }
+    }
+
+    /// `url` is a driver's address of the shop, with PORT and NAME. User NAME has the rights that the page names.
+    fn mysql(url: &str) -> Shop {
+        let server = TestMySql::shared();
+        let stage = Stage::on(server.database());
+        let name = database_name(&stage.database);
+        let user = format!("{name}@'127.0.0.1'");
+        let statements = format!(
+            "create table orders (id bigint primary key); create user {user}; grant insert on orders to {user};
+             grant select, insert on outbox to {user};
+             grant execute on procedure outbox_publish to {user};
+             grant execute on procedure outbox_publish_with to {user}"
+        );
+        execute(&stage.database, &statements);
+        let url = url.replace("PORT", &server.port().to_string()).replace("NAME", name);
+        Shop { stage, proxy: None, url }
+    }
+
+    fn sqlite() -> Shop {
+        let stage = Stage::sqlite();
+        execute(&stage.database, "create table orders (id integer primary key)");
+        let url = stage.database.clone();
+        Shop { stage, proxy: None, url }
+    }
+
+    /// Writes the program `file` of `publish/` with the page's block in it.
+    fn write(&self, file: &str, heading: &str) -> PathBuf {
+        let source = outboxd_test_support::repository().join("tests/clients/publish").join(file);
+        let program = std::fs::read_to_string(source).expect("a program").replace("@PAGE@", block(PAGE, heading));
+        // The file gets another name, since `django.py` would hide Django.
+        let path = self.stage.path().join(if file == "Shop.java" { file.into() } else { format!("page_{file}") });
+        std::fs::write(&path, program).expect("written");
+        path
+    }
+
+    fn run(&self, command: &mut Command) {
+        let output = command.arg(&self.url).current_dir(self.stage.path()).output().expect("the program starts");
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{}\n{said}", String::from_utf8_lossy(&output.stdout));
+    }
+
+    /// Checks that only the committed order has a message.
+    fn assert_one_order_published(&self) {
+        let list = self.stage.outboxd(&["messages", "list", "--json"]).ok();
+        let list: Value = serde_json::from_str(&list).expect("JSON");
+        assert_eq!(list.as_array().map(Vec::len), Some(1), "{list:#}");
+        let message = self.stage.show(list[0]["id"].as_str().expect("an id"));
+        let payload = message["payload"].as_str().map(serde_json::from_str::<Value>);
+        assert_eq!(message["topic"], "orders.created", "{message:#}");
+        assert_eq!(payload.expect("a text").expect("JSON"), serde_json::json!({ "order": 7 }));
+    }
+}
+
+fn python(shop: &Shop, file: &str, heading: &str) {
+    let python = tool("python");
+    shop.run(Command::new(python.join("bin/python")).arg(shop.write(file, heading)));
+    shop.assert_one_order_published();
+}
+
+fn node(file: &str, heading: &str) {
+    let node = tool("node");
+    let shop = Shop::postgres();
+    shop.run(Command::new("node").env("NODE_PATH", node.join("node_modules")).arg(shop.write(file, heading)));
+    shop.assert_one_order_published();
+}
+
+#[test]
+fn asyncpg() {
+    python(&Shop::postgres(), "asyncpg.py", "asyncpg");
+}
+
+#[test]
+fn psycopg() {
+    python(&Shop::postgres(), "psycopg.py", "psycopg");
+}
+
+#[test]
+fn sqlalchemy() {
+    python(&Shop::postgres(), "sqlalchemy.py", "SQLAlchemy");
+}
+
+#[test]
+fn django() {
+    python(&Shop::postgres(), "django.py", "Django");
+}
+
+#[test]
+fn sqlite3() {
+    python(&Shop::sqlite(), "sqlite3.py", "sqlite3");
+}
+
+#[test]
+fn node_pg() {
+    node("pg.js", "Node, pg");
+}
+
+#[test]
+fn node_drizzle() {
+    node("drizzle.js", "Node, Drizzle");
+}
+
+#[test]
+fn sql_on_mysql() {
+    let shop = Shop::mysql("mysql://NAME@127.0.0.1:PORT/NAME");
+    execute(&shop.url, block(PAGE, "MySQL and MariaDB"));
+    shop.assert_one_order_published();
+}
+
+#[test]
+fn go_on_postgres() {
+    go(&Shop::postgres(), "go-pq", "shop.go", "Go");
+}
+
+#[test]
+fn go_on_mysql() {
+    go(&Shop::mysql("NAME@tcp(127.0.0.1:PORT)/NAME"), "go-mysql", "shop_mysql.go", "Go, go-sql-driver");
+}
+
+fn go(shop: &Shop, driver: &str, file: &str, heading: &str) {
+    let (go, path) = (tool("go"), tool(driver));
+    let mut command = Command::new(go.join("bin/go"));
+    // Debian installs Go modules in a GOPATH.
+    command.env("GO111MODULE", "off").env("GOPATH", path).env("GOTOOLCHAIN", "local").env("GOFLAGS", "");
+    shop.run(command.arg("run").arg(shop.write(file, heading)));
+    shop.assert_one_order_published();
+}
+
+#[test]
+fn java_on_postgres() {
+    java(&Shop::postgres(), "postgresql.jar", "Java, JDBC");
+}
+
+#[test]
+fn java_on_mysql() {
+    java(&Shop::mysql("jdbc:mariadb://127.0.0.1:PORT/NAME?user=NAME"), "mariadb-java-client.jar", "Java, Connector/J");
+}
+
+fn java(shop: &Shop, driver: &str, heading: &str) {
+    let (jdbc, _) = (tool("jdbc"), tool("jdk"));
+    let program = shop.write("Shop.java", heading);
+    shop.run(Command::new("java").arg("-cp").arg(jdbc.join(driver)).arg(program));
+    shop.assert_one_order_published();
+}
+
+/// Runs the page's command and a migration on an empty database. A relay must then find the table up to date.
+fn migrated_by(file: &str, heading: &str) {
+    let python = tool("python");
+    let mut shop = Shop::postgres();
+    shop.url = tcp_url(shop.proxy.as_ref().expect("a proxy"), &TestPostgres::shared().database());
+    shop.stage.database = shop.url.clone();
+    shop.stage.configure("");
+    let command = block(PAGE, "Create the outbox with your migrations");
+    let outboxd = shop.stage.command(&[]);
+    let mut shell = Command::new("sh");
+    shell.args(["-euc", &format!("outboxd() {{ \"$BINARY\" \"$@\" --config outboxd.toml; }}\n{command}"), "sh"]);
+    shop.run(shell.env("BINARY", outboxd.get_program()));
+    std::fs::write(shop.stage.path().join("page.py"), block(PAGE, heading)).expect("written");
+
+    shop.run(Command::new(python.join("bin/python")).arg(shop.write(file, heading)));
+
+    let again = shop.stage.outboxd(&["migrate"]).ok();
+    assert!(again.contains("up to date"), "{again}");
+    shop.stage.publish("orders.created", "{}");
+}
+
+#[test]
+fn alembic_holds_the_table() {
+    migrated_by("alembic.py", "Alembic");
+}
+
+#[test]
+fn django_holds_the_table() {
+    migrated_by("django_migration.py", "Django migrations");
+}

@@ -1,0 +1,184 @@
+//! Signatures of the webhook plugin, checked by the libraries that receivers use.
+
+use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use outboxd_test_support::guests;
+use outboxd_test_support::receiver::{Answer, Received, Receiver};
+use outboxd_test_support::tools::{program, tool};
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use outboxd_test_support::stage::Stage;
+
+const NEW: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
+/// A key without its padding, as some services write it.
+const OLD: &str = "whsec_b3VyIG9sZCBrZXkgb2YgMjQgYnl0ZXM";
+/// Keys as `openssl rand -base64 24` and `openssl rand -hex 16` print them. Both can be read as text and as base64.
+const BARE: &str = "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
+const HEX: &str = "0f1e2d3c4b5a69788796a5b4c3d2e1f0";
+/// The first key pair of RFC 8032, section 7.1.
+const PRIVATE: &str = "whsk_nWGxne/9WmC6hEr0kuwsxERJxWl7MmkZcDusAxyuf2A=";
+const PUBLIC: &str = "whpk_11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=";
+const PAYLOAD: &str = r#"{"order": 7,  "note": "naïve – “quoted”", "total": 1.50}"#;
+
+/// Secrets by name.
+const SECRETS: [(&str, &str); 5] = [("NEW", NEW), ("OLD", OLD), ("PRIVATE", PRIVATE), ("BARE", BARE), ("HEX", HEX)];
+
+/// Delivers a message that is signed with the [`SECRETS`] in `setting`, and answers the requests. The receiver gives
+/// `answers` first.
+fn sent(setting: &str, answers: Vec<Answer>) -> Vec<Received> {
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
+    receiver.script(answers);
+    let each = |line: fn(&str) -> String| SECRETS.map(|(name, _)| line(name)).concat();
+    stage.configure(&format!("[secrets]\n{}", each(|name| format!("{name} = {{ env = \"{name}\" }}\n"))));
+    let manifest = format!(
+        "topics = [\"orders\"]\n[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\n{1}\
+         [retry]\nmax = \"5s\"\n[settings]\nurl = \"{0}/hooks\"\nsecret = \"{setting}\"\n",
+        receiver.url(""),
+        each(|name| format!("{name} = []\n")),
+    );
+    stage.install("webhook", &guests::plugin("webhook"), &manifest);
+    let id = stage.publish("orders", PAYLOAD);
+    let _relay = stage.relay_in(&SECRETS);
+    stage.wait_until(&id, "delivered");
+    receiver.received()
+}
+
+fn request(received: &Received, secret: &str) -> Value {
+    let headers: BTreeMap<&str, &str> =
+        received.headers.keys().filter_map(|name| Some((name.as_str(), received.header(name.as_str())?))).collect();
+    json!({ "secret": secret, "headers": headers, "body": String::from_utf8_lossy(&received.body) })
+}
+
+/// Checks a request with a verifier, which must then have read the body.
+fn takes(verifier: &mut Command, request: &Value) -> Result<(), String> {
+    verifier.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = verifier.spawn().expect("the verifier starts");
+    child.stdin.take().expect("a pipe").write_all(request.to_string().as_bytes()).expect("written");
+    let output = child.wait_with_output().expect("the verifier ends");
+    if !output.status.success() {
+        return Err(String::from_utf8_lossy(&output.stderr).into_owned());
+    }
+    let read: Value = serde_json::from_slice(&output.stdout).expect("the body as JSON");
+    assert_eq!(read, serde_json::from_str::<Value>(PAYLOAD).expect("JSON"));
+    Ok(())
+}
+
+fn script(program: impl AsRef<Path>, name: &str) -> Command {
+    let mut command = Command::new(program.as_ref());
+    command.arg(outboxd_test_support::repository().join("tests/clients/verify").join(name));
+    command
+}
+
+fn in_python() -> Command {
+    script(tool("python").join("bin/python"), "official.py")
+}
+
+fn in_javascript() -> Command {
+    let folder = tool("node");
+    let mut command = script(program("node", "nodejs"), "official.js");
+    command.env("NODE_PATH", folder.join("node_modules"));
+    command
+}
+
+#[test]
+fn the_official_libraries_of_two_languages_take_what_is_signed_and_nothing_else() {
+    let [received] = &sent("NEW", vec![])[..] else { panic!("one request") };
+    let genuine = request(received, NEW);
+    let (mut forged, mut late) = (genuine.clone(), genuine.clone());
+    forged["body"] = json!(PAYLOAD.replace('7', "8"));
+    late["headers"]["webhook-timestamp"] = json!("1700000000");
+
+    for verifier in [in_python, in_javascript] {
+        assert_eq!(takes(&mut verifier(), &genuine), Ok(()), "{genuine:#}");
+        for (refused, why) in
+            [(&forged, "No matching signature"), (&late, "too old"), (&request(received, OLD), "No matching signature")]
+        {
+            let error = takes(&mut verifier(), refused).expect_err(why);
+            assert!(error.contains(why), "{error}");
+        }
+    }
+}
+
+#[test]
+fn while_keys_are_rotated_receivers_with_either_key_are_served() {
+    let [received] = &sent("NEW OLD PRIVATE", vec![])[..] else { panic!("one request") };
+
+    let signatures = received.header("webhook-signature").expect("signed");
+    let kinds: Vec<&str> = signatures.split(' ').filter_map(|one| Some(one.split_once(',')?.0)).collect();
+    assert_eq!(kinds, ["v1", "v1", "v1a"], "{signatures}");
+    for verifier in [in_python, in_javascript] {
+        for secret in [NEW, OLD] {
+            assert_eq!(takes(&mut verifier(), &request(received, secret)), Ok(()), "{secret}");
+        }
+    }
+}
+
+#[test]
+fn a_key_without_its_prefix_is_verified_by_the_official_libraries_and_by_receivers_that_use_its_text() {
+    for (name, key) in [("BARE", BARE), ("HEX", HEX)] {
+        let [received] = &sent(name, vec![])[..] else { panic!("one request") };
+
+        for verifier in [in_python, in_javascript] {
+            assert_eq!(takes(&mut verifier(), &request(received, key)), Ok(()), "{name}");
+        }
+        assert_eq!(received.verify(&format!("whsec_{key}")), Ok(()), "decoded, as the libraries do");
+        assert_eq!(received.verify(key), Ok(()), "as text");
+    }
+}
+
+#[test]
+fn a_refusal_of_two_readings_says_how_to_sign_by_one() {
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
+    receiver.answer(|_| Answer::status(401).body("bad signature"));
+    stage.configure("[secrets]\nHEX = { env = \"HEX\" }");
+    let manifest = format!(
+        "topics = [\"orders\"]\n[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nHEX = []\n[retry]\nmax_attempts = 1\n\
+         [settings]\nurl = \"{0}/hooks\"\nsecret = \"HEX\"\n",
+        receiver.url("")
+    );
+    stage.install("webhook", &guests::plugin("webhook"), &manifest);
+    let id = stage.publish("orders", PAYLOAD);
+    let _relay = stage.relay_in(&[("HEX", HEX)]);
+
+    let message = stage.wait_until(&id, "dead");
+
+    let error = message["last_error"].as_str().expect("an error");
+    assert!(
+        error.starts_with("answered 401: bad signature (secret \"HEX\" can be read as text and as base64"),
+        "{error}"
+    );
+}
+
+#[test]
+fn an_asymmetric_signature_is_verified_with_the_public_key() {
+    let [received] = &sent("PRIVATE", vec![])[..] else { panic!("one request") };
+    let genuine = request(received, PUBLIC);
+    let mut forged = genuine.clone();
+    forged["body"] = json!("{}");
+
+    assert!(received.header("webhook-signature").is_some_and(|signature| signature.starts_with("v1a,")));
+    assert_eq!(takes(&mut script(program("node", "nodejs"), "ed25519.js"), &genuine), Ok(()));
+    let refusal = takes(&mut script(program("node", "nodejs"), "ed25519.js"), &forged).expect_err("forged");
+    assert!(refusal.contains("no matching signature"), "{refusal}");
+}
+
+#[test]
+fn every_attempt_has_the_same_id_and_a_time_and_signature_of_its_own() {
+    let received = sent("NEW", vec![Answer::status(503).header("retry-after", "2")]);
+    let [first, second] = &received[..] else { panic!("two requests") };
+
+    let header = |received: &Received, name: &str| received.header(name).unwrap_or_default().to_owned();
+    let second_of = |received: &Received| header(received, "webhook-timestamp").parse::<u64>().expect("a number");
+    assert_eq!(first.id(), second.id());
+    assert!(Uuid::parse_str(first.id()).is_ok(), "and so without a dot: {}", first.id());
+    assert_eq!(header(first, "idempotency-key"), first.id());
+    assert!(second_of(second) > second_of(first), "{received:#?}");
+    assert_ne!(header(first, "webhook-signature"), header(second, "webhook-signature"));
+    assert_eq!((first.verify(NEW), second.verify(NEW)), (Ok(()), Ok(())));
+}

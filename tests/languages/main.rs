@@ -1,0 +1,6 @@
+//! Handlers in each language: the guides' projects, the JavaScript engine, and the plugins in `plugins/`.
+
+mod engine;
+mod guides;
+mod ready;
+mod sdk_batches;

@@ -1,0 +1,69 @@
+# The parts of tests/all as parallel jobs, and a scan for security advisories.
+name: tests
+
+on:
+  pull_request:
+  push:
+    branches: [main]
+  # An advisory can appear without a commit.
+  schedule:
+    - cron: '17 5 * * 1'
+
+permissions:
+  contents: read
+
+concurrency:
+  group: tests-${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  part:
+    if: github.event_name != 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [core, brokers, languages, clients, browser, packages, lints]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    # Root on Debian, where a part installs what it needs. Some tests create namespaces and mounts, and an init reaps orphans.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init --shm-size=2g --tmpfs /tmp:exec,size=6g
+    env:
+      CARGO_INCREMENTAL: '0'
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: rustup toolchain install --no-self-update
+      - uses: actions/setup-node@v6
+        with:
+          node-version: '20'
+          package-manager-cache: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - uses: actions/cache@v4
+        with:
+          path: |
+            /usr/local/cargo/registry
+            ~/.cache/outboxd/target
+          key: ${{ matrix.part }}-${{ hashFiles('rust-toolchain.toml', 'Cargo.toml', '**/Cargo.lock') }}
+          restore-keys: ${{ matrix.part }}-
+      - run: tests/all ${{ matrix.part }}
+      # The next run compiles our own crates again anyway, and they would fill most of the cache.
+      - run: cargo clean --workspace --target-dir ~/.cache/outboxd/target
+
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: rustup toolchain install --no-self-update
+      - run: tests/supply-chain advisories

@@ -70,7 +70,6 @@ async fn peoples_queries_on_postgres_do_not_read_delivered_messages() {
     let mut connection = store.postgres_connection().await;
     prepare(&mut connection, "stats", include_str!("../../host/store/src/postgres/sql/stats.sql")).await;
     let list = include_str!("../../host/store/src/postgres/sql/list.sql");
-    let list = &list.replace("{summary}", include_str!("../../host/store/src/postgres/sql/summary.sql"));
     prepare(&mut connection, "list (text, text, text, uuid, bigint)", list).await;
     set(&mut connection, "plan_cache_mode", "force_custom_plan").await;
 
@@ -97,8 +96,7 @@ async fn peoples_queries_on_sqlite_do_not_read_delivered_messages() {
             (include_str!("../../host/store/src/sqlite/sql/stats.sql"), 0),
             (include_str!("../../host/store/src/sqlite/sql/list_undelivered.sql"), 5),
         ] {
-            let text = text.replace("{summary}", include_str!("../../host/store/src/sqlite/sql/summary.sql"));
-            let plan = sqlite_plan(&mut connection, &text, binds).await;
+            let plan = sqlite_plan(&mut connection, text, binds).await;
             // SQLite's plans name the table by one letter. Scans of the small partial indexes are allowed.
             let mut scans = plan.iter().filter(|step| ["SCAN m", "SCAN o"].iter().any(|scan| step.starts_with(scan)));
             let whole = scans.find(|step| !step.contains("INDEX outbox_"));

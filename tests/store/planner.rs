@@ -42,20 +42,32 @@ async fn populated() -> &'static TestStore {
         .await
 }
 
-/// The text of one of the store's statements, with the test table's names.
-fn statement(text: &str) -> String {
-    text.replace("{not_cancelled}", include_str!("../../host/store/src/postgres/sql/not_cancelled.sql"))
-        .replace("{next_history}", include_str!("../../host/store/src/postgres/sql/next_history.sql"))
-        .replace("{is_first_attempt}", IS_FIRST_ATTEMPT)
-        .replace("{table}", "shop.outbox")
-        .replace("{headers_bytes_max}", &outboxd_core::HEADERS_BYTES_MAX.to_string())
-        .replace("{table_literal}", "'shop.outbox'")
-        .replace("{control}", "shop.outbox_control")
-        .replace("{keys}", "shop.outbox_keys")
+/// Fills the slots of one of the store's statements for the table `schema.outbox`, with the fragments of a database's folder.
+pub fn filled(text: &str, database: &str, schema: &str) -> String {
+    let slot = regex::Regex::new(r"\{([a-z_.]+)\}").unwrap();
+    let value = |found: &regex::Captures| match &found[1] {
+        "table" => format!("{schema}.outbox"),
+        "table_unqualified" => "outbox".into(),
+        "table_literal" => format!("'{schema}.outbox'"),
+        table @ ("control" | "keys") => format!("{schema}.outbox_{table}"),
+        "headers_bytes_max" => outboxd_core::HEADERS_BYTES_MAX.to_string(),
+        "now" => "cast(unixepoch('now', 'subsec') * 1000 as integer)".into(),
+        "published_key" => "m.key".into(),
+        // Stands in for the store's condition, which no index serves either.
+        "is_first_attempt" => "(attempts = 0 and reason is null)".into(),
+        only_on_citus if only_on_citus.ends_with("tenant") => String::new(),
+        name => match std::fs::read_to_string(format!("store/src/{database}/sql/{name}.sql")) {
+            Ok(fragment) => filled(&fragment, database, schema),
+            Err(_) => found[0].into(),
+        },
+    };
+    slot.replace_all(text, value).into()
 }
 
-/// Stands in for the store's condition, which no index serves either.
-pub const IS_FIRST_ATTEMPT: &str = "(attempts = 0 and reason is null)";
+fn statement(text: &str) -> String {
+    filled(text, "postgres", "shop")
+}
+
 pub const CLAIM_HEAD: &str = "claim (text[], bigint[], bigint, bigint, bigint, boolean)";
 pub const CLAIM: &str = include_str!("../../host/store/src/postgres/sql/claim.sql");
 const DUE_TOPICS: &str = include_str!("../../host/store/src/postgres/sql/due_topics.sql");

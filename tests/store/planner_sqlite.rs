@@ -74,16 +74,7 @@ async fn statements_search_by_index() {
 }
 
 pub async fn sqlite_plan(connection: &mut SqliteConnection, text: &str, binds: usize) -> Vec<String> {
-    let sql = format!(
-        "explain query plan {}",
-        text.replace("{not_cancelled}", include_str!("../../host/store/src/sqlite/sql/not_cancelled.sql"))
-            .replace("{is_first_attempt}", crate::planner::IS_FIRST_ATTEMPT)
-            .replace("{table}", "main.outbox")
-            .replace("{headers_bytes_max}", &outboxd_core::HEADERS_BYTES_MAX.to_string())
-            .replace("{table_unqualified}", "outbox")
-            .replace("{control}", "main.outbox_control")
-            .replace("{keys}", "main.outbox_keys")
-    );
+    let sql = format!("explain query plan {}", crate::planner::filled(text, "sqlite", "main"));
     let mut query = sqlx::query_as(AssertSqlSafe(sql));
     for _ in 0..binds {
         query = query.bind("[]");

@@ -295,15 +295,15 @@ impl From<StatsRow> for TopicStats {
 
 from_row! {
     pub(crate) struct KeyRow {
-        topic: Text,
-        key: Text,
+        pub(crate) topic: Text,
+        pub(crate) key: Text,
         state: String,
-        head: Option<String>,
+        pub(crate) head: Option<String>,
         since_ms: i64,
         reason: Option<Text>,
         error: Option<Text>,
         due_in_ms: Option<i64>,
-        depth: i64,
+        pub(crate) depth: i64,
     }
 }
 

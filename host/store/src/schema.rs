@@ -1,12 +1,12 @@
 //! Schema versions and the migrations between them.
 
-use std::fmt::Write;
+use std::sync::Arc;
 
 use outboxd_core::TableName;
 
 use crate::StoreError;
 use crate::row::VersionRow;
-use crate::table::Names;
+use crate::statement::{Names, Statement};
 
 /// One migration.
 pub(crate) struct Migration<'a> {
@@ -99,18 +99,16 @@ insert into {versions} (version, works_with)
 select 7, 7 where not exists (select 1 from {versions});
 ";
 
+/// Fills the slots of `record.sql`.
+pub(crate) fn record(record: &Statement, version: i64, works_with: i64) -> Arc<str> {
+    record.with([("version", version.to_string()), ("works_with", works_with.to_string())])
+}
+
 /// Prints the migrations of a database that runs them in one transaction.
-pub(crate) fn print(names: &Names, versions: &str, record: &str, migrations: &[Migration]) -> String {
-    let mut text = format!("{};\n{}", names.write_into(versions).trim_end(), names.write_into(ENABLE_IF_NEW));
-    for migration in migrations {
-        let record = names.write_into(record);
-        let record = record.lines().filter(|line| !line.starts_with("--")).collect::<Vec<_>>().join("\n");
-        let values =
-            ["1", "2"].iter().zip([migration.version, migration.works_with]).fold(record, |record, (bind, value)| {
-                record.replace(&format!("${bind}"), &value.to_string()).replace(&format!("?{bind}"), &value.to_string())
-            });
-        // Writing into a String cannot fail.
-        let _ = write!(text, "\n{}\n{values};\n", names.write_into(migration.text));
+pub(crate) fn print(names: &Names, versions: &str, record_sql: &Statement, migrations: &[Migration]) -> String {
+    let mut text = format!("{};\n{}", versions.trim_end(), names.write_into(ENABLE_IF_NEW));
+    for Migration { version, works_with, text: sql } in migrations {
+        text += &format!("\n{}\n{};\n", names.write_into(sql), record(record_sql, *version, *works_with).trim_end());
     }
     text
 }

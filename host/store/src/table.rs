@@ -1,38 +1,45 @@
-//! Writes the outbox table's name, and the names derived from it, into SQL statements.
-
-use std::ops::Deref;
-use std::sync::{Arc, OnceLock};
+//! The slots that each database's statements can use: the names that derive from the outbox table's, and shared fragments.
 
 use outboxd_core::endpoint_rules::RESERVED_HEADERS;
 use outboxd_core::{HEADERS_BYTES_MAX, TableName, backquoted, quoted};
 
 use crate::retries::UNCALLED;
+use crate::statement::Names;
 
-/// The objects for endpoints that have the same name on PostgreSQL and MySQL.
-const ENDPOINT_OBJECTS: [&str; 9] = [
-    "endpoints",
-    "endpoint_deliveries",
-    "endpoint_add",
-    "endpoint_update",
-    "endpoint_rotate",
-    "endpoint_disable",
-    "endpoint_enable",
-    "endpoint_delete",
-    "endpoint_test",
+/// The tables and routines. Each one's slot is the end of its name. Not every database has all of them.
+const OBJECTS: &str = "control keys interventions tallies schedules replacements versions sleepers seq asleep readable \
+    new_id wake alone require_features publish publish_with publish_binary replace cancel cancel_id cancelled copy_topics withdraw \
+    endpoints endpoint_deliveries endpoint_copies endpoint_call require_endpoints endpoint_check endpoint_new_secret endpoint_lock \
+    endpoint_add endpoint_update endpoint_rotate endpoint_disable endpoint_enable endpoint_delete endpoint_test";
+
+/// The slots of indexes and triggers, with the ends of their names.
+const INDEXES_AND_TRIGGERS: [(&str, &str); 15] = [
+    ("due_index", "due"),
+    ("endpoint_index", "by_endpoint"),
+    ("dedup_index", "dedup"),
+    ("delivered_index", "delivered"),
+    ("dead_index", "dead"),
+    ("waiting_index", "waiting"),
+    ("free_index", "free"),
+    ("held_index", "held"),
+    ("failing_index", "failing"),
+    ("ids_trigger", "ids"),
+    ("names_trigger", "names"),
+    ("cancel_trigger", "on_cancel"),
+    ("replace_trigger", "on_replace"),
+    ("publish_binary_trigger", "on_publish_binary"),
+    ("endpoint_call_trigger", "on_endpoint_call"),
 ];
-
-/// The time in a form that applications' older versions of SQLite know.
-const SQLITE_NOW_MS: &str = "cast(round((julianday('now') - 2440587.5) * 86400000) as integer)";
 
 /// One base64 digit. `random()` is a stream cipher that the operating system's random source seeds.
 const SQLITE_RANDOM_DIGIT: &str =
     "substr('ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/', 1 + (random() & 63), 1)";
 
-/// The values of the `{braces}` in statements: the quoted names of the table and its companions. Put in once, at the
-/// start.
-#[derive(Clone)]
-pub(crate) struct Names {
-    values: Vec<(&'static str, String)>,
+/// Gives each of a folder's files the slot of its name.
+macro_rules! fragments {
+    ($names:ident, $folder:literal: $($name:ident)*) => {
+        $($names.set_fragment(stringify!($name), include_str!(concat!($folder, "/", stringify!($name), ".sql")));)*
+    };
 }
 
 impl Names {
@@ -42,8 +49,8 @@ impl Names {
         let qualified = |name: &str| format!("{schema}.{}", quoted(name));
         // CREATE INDEX takes no schema: an index lies in its table's.
         let mut names = Names::new(table, qualified, quoted);
-        names.values.push(("table_literal", literal(&qualified(table.table()))));
-        for (part, suffix) in [
+        names.set("table_literal", literal(&qualified(table.table())));
+        for (slot, suffix) in [
             ("asleep_literal", "asleep"),
             ("control_literal", "control"),
             ("endpoints_literal", "endpoints"),
@@ -58,195 +65,72 @@ impl Names {
             ("sleepers_literal", "sleepers"),
             ("versions_literal", "versions"),
         ] {
-            names.values.push((part, literal(&qualified(&table.derived(suffix)))));
+            names.set(slot, literal(&qualified(&table.derived(suffix))));
         }
-        names.values.push(("wake_literal", literal(&format!("{}()", qualified(&table.derived("wake"))))));
-        names.values.push(("channel_literal", literal(&table.channel())));
-        names.values.push(("summary", include_str!("postgres/sql/summary.sql").into()));
-        for part in ["require_endpoints", "endpoint_check", "endpoint_new_secret", "endpoint_lock", "endpoint_copies"] {
-            names.values.push((part, qualified(&table.derived(part))));
-        }
-        names.values.push(("endpoint_index_qualified", qualified(&table.derived("by_endpoint"))));
-        names.add_fragment("endpoint_columns", include_str!("postgres/sql/endpoint_columns.sql"));
-        names.add_fragment("not_cancelled", include_str!("postgres/sql/not_cancelled.sql"));
-        names.add_fragment("next_history", include_str!("postgres/sql/next_history.sql"));
+        names.set("wake_literal", literal(&format!("{}()", qualified(&table.derived("wake")))));
+        names.set("channel_literal", literal(&table.channel()));
+        names.set("endpoint_index_qualified", qualified(&table.derived("by_endpoint")));
+        fragments!(names, "postgres/sql": summary scan endpoint_columns not_cancelled next_history lease claimed pass_slot);
+        crate::postgres::citus::statements::set_plain_slots(&mut names);
         names
     }
 
     /// Names for MySQL. Its indexes belong to their table and have fixed names; its checks belong to the database.
     pub(crate) fn mysql(table: &TableName) -> Self {
-        let mut values = vec![("table", table.in_mysql(table.table()))];
-        for part in [
-            "control",
-            "keys",
-            "interventions",
-            "tallies",
-            "schedules",
-            "versions",
-            "readable",
-            "publish",
-            "publish_with",
-        ] {
-            values.push((part, table.in_mysql(&table.derived(part))));
+        let mut names = Names::new(table, |name| table.in_mysql(name), backquoted);
+        for check in ["topic_check", "key_check", "dedup_key_check", "payload_check", "headers_check", "row_check"] {
+            names.set(check, backquoted(&table.derived(check)));
         }
-        for part in
-            ["replacements", "replace", "cancel", "cancel_id", "publish_binary"].into_iter().chain(ENDPOINT_OBJECTS)
-        {
-            values.push((part, table.in_mysql(&table.derived(part))));
-        }
-        for part in ["topic_check", "key_check", "dedup_key_check", "payload_check", "headers_check", "row_check"] {
-            values.push((part, backquoted(&table.derived(part))));
-        }
-        let mut names = Names::with_limits(values);
-        names.add_fragment("not_cancelled", include_str!("mysql/sql/not_cancelled.sql"));
-        names.add_fragment("last_entry", include_str!("mysql/sql/last_entry.sql"));
-        names.add_fragment(
-            "preconditions",
-            include_str!("../../../migrations/mysql/repeatable/parts/preconditions.sql"),
-        );
-        names.add_fragment("withdraw", include_str!("../../../migrations/mysql/repeatable/parts/withdraw.sql"));
-        for (part, sql) in [
-            ("endpoint_columns", include_str!("mysql/sql/endpoint_columns.sql")),
-            ("new_id", include_str!("../../../migrations/mysql/repeatable/parts/new_id.sql")),
-            ("require_endpoints", include_str!("../../../migrations/mysql/repeatable/parts/require_endpoints.sql")),
-            ("lock_endpoint", include_str!("../../../migrations/mysql/repeatable/parts/lock_endpoint.sql")),
-            ("check_endpoint", include_str!("../../../migrations/mysql/repeatable/parts/check_endpoint.sql")),
-            ("choose_secret", include_str!("../../../migrations/mysql/repeatable/parts/choose_secret.sql")),
-        ] {
-            names.add_fragment(part, sql);
-        }
+        fragments!(names, "mysql/sql": summary endpoint_columns not_cancelled last_entry);
+        fragments!(names, "../../../migrations/mysql/repeatable/parts":
+            preconditions withdraw new_id require_endpoints lock_endpoint check_endpoint choose_secret);
         names
     }
 
     /// Names for SQLite, whose only schema is `main`.
     pub(crate) fn sqlite(table: &TableName) -> Result<Self, String> {
-        match table.schema() {
-            None | Some("main") => {
-                let qualified = |name: &str| format!("main.{}", quoted(name));
-                let mut names = Names::new(table, qualified, qualified);
-                names.values.push(("summary", include_str!("sqlite/sql/summary.sql").into()));
-                // The statements of a trigger cannot name a schema.
-                for (part, suffix) in [
-                    ("control_unqualified", "control"),
-                    ("versions_unqualified", "versions"),
-                    ("replacements_unqualified", "replacements"),
-                    ("replace_unqualified", "replace"),
-                    ("cancel_unqualified", "cancel"),
-                    ("cancelled_unqualified", "cancelled"),
-                    ("publish_binary_unqualified", "publish_binary"),
-                    ("endpoints_unqualified", "endpoints"),
-                    ("endpoint_call_unqualified", "endpoint_call"),
-                ] {
-                    names.values.push((part, quoted(&table.derived(suffix))));
-                }
-                names.values.push(("endpoint_call", qualified(&table.derived("endpoint_call"))));
-                names.values.push(("now_ms", SQLITE_NOW_MS.into()));
-                names.values.push(("random_base64", [SQLITE_RANDOM_DIGIT; 32].join("\n        || ")));
-                names.add_fragment("endpoint_columns", include_str!("sqlite/sql/endpoint_columns.sql"));
-                names.add_fragment("not_cancelled", include_str!("sqlite/sql/not_cancelled.sql"));
-                names.add_fragment("topics_of_copies", include_str!("sqlite/sql/topics_of_copies.sql"));
-                Ok(names)
-            }
-            Some(other) => Err(format!("table {table}: SQLite has no schema {other:?}; write the table's name alone")),
+        if let Some(schema) = table.schema().filter(|schema| *schema != "main") {
+            return Err(format!("table {table}: SQLite has no schema {schema:?}; write the table's name alone"));
         }
+        let qualified = |name: &str| format!("main.{}", quoted(name));
+        let mut names = Names::new(table, qualified, qualified);
+        // The statements of a trigger cannot name a schema.
+        for (slot, suffix) in [
+            ("control_unqualified", "control"),
+            ("versions_unqualified", "versions"),
+            ("replacements_unqualified", "replacements"),
+            ("replace_unqualified", "replace"),
+            ("cancel_unqualified", "cancel"),
+            ("cancelled_unqualified", "cancelled"),
+            ("publish_binary_unqualified", "publish_binary"),
+            ("endpoints_unqualified", "endpoints"),
+            ("endpoint_call_unqualified", "endpoint_call"),
+        ] {
+            names.set(slot, quoted(&table.derived(suffix)));
+        }
+        // Triggers run in the application's SQLite, which may be too old for `unixepoch`.
+        names.set("now_ms", "cast(round((julianday('now') - 2440587.5) * 86400000) as integer)");
+        names.set("now", "cast(round(unixepoch('now', 'subsec') * 1000) as integer)");
+        names.set("random_base64", [SQLITE_RANDOM_DIGIT; 32].join("\n        || "));
+        fragments!(names, "sqlite/sql": summary endpoint_columns not_cancelled next_history lease claimed topics_of_copies);
+        Ok(names)
     }
 
     fn new(table: &TableName, qualified: impl Fn(&str) -> String, index: impl Fn(&str) -> String) -> Self {
-        let mut values = vec![
-            ("table", qualified(table.table())),
-            ("table_unqualified", quoted(table.table())),
-            ("keys_unqualified", quoted(&table.derived("keys"))),
-        ];
-        for part in [
-            "control",
-            "keys",
-            "interventions",
-            "tallies",
-            "schedules",
-            "seq",
-            "versions",
-            "sleepers",
-            "asleep",
-            "new_id",
-            "wake",
-            "publish",
-            "alone",
-            "require_features",
-            "replacements",
-            "replace",
-            "cancel",
-            "cancel_id",
-            "cancelled",
-            "copy_topics",
-            "withdraw",
-            "publish_binary",
-        ] {
-            values.push((part, qualified(&table.derived(part))));
+        let mut names = Names::default();
+        names.set("table", qualified(table.table()));
+        names.set("table_unqualified", quoted(table.table()));
+        names.set("keys_unqualified", quoted(&table.derived("keys")));
+        for object in OBJECTS.split(' ') {
+            names.set(object, qualified(&table.derived(object)));
         }
-        values.extend(ENDPOINT_OBJECTS.map(|part| (part, qualified(&table.derived(part)))));
-        for (part, suffix) in [
-            ("due_index", "due"),
-            ("endpoint_index", "by_endpoint"),
-            ("endpoint_call_trigger", "on_endpoint_call"),
-            ("dedup_index", "dedup"),
-            ("delivered_index", "delivered"),
-            ("dead_index", "dead"),
-            ("waiting_index", "waiting"),
-            ("free_index", "free"),
-            ("held_index", "held"),
-            ("failing_index", "failing"),
-            ("ids_trigger", "ids"),
-            ("names_trigger", "names"),
-            ("cancel_trigger", "on_cancel"),
-            ("replace_trigger", "on_replace"),
-            ("publish_binary_trigger", "on_publish_binary"),
-        ] {
-            values.push((part, index(&table.derived(suffix))));
+        for (slot, suffix) in INDEXES_AND_TRIGGERS {
+            names.set(slot, index(&table.derived(suffix)));
         }
-        Names::with_limits(values)
-    }
-
-    fn with_limits(mut values: Vec<(&'static str, String)>) -> Self {
-        values.push(("is_first_attempt", is_first_attempt()));
-        values.push(("headers_bytes_max", HEADERS_BYTES_MAX.to_string()));
-        values.push(("reserved_headers", RESERVED_HEADERS.map(literal).join(", ")));
-        Names { values }
-    }
-
-    /// Adds a name, or gives it another value.
-    pub(crate) fn set(&mut self, name: &'static str, value: String) {
-        self.values.retain(|(known, _)| *known != name);
-        self.values.push((name, value));
-    }
-
-    /// Adds SQL that several statements share, and that contains names itself.
-    fn add_fragment(&mut self, name: &'static str, sql: &str) {
-        self.values.push((name, self.write_into(sql.trim_end()).to_string()));
-    }
-
-    /// The statement with each `{name}` replaced by its value. Values are not searched for braces again.
-    pub(crate) fn write_into(&self, statement: &str) -> Arc<str> {
-        let mut written = String::with_capacity(statement.len() + 256);
-        let mut rest = statement;
-        while let Some(open) = rest.find('{') {
-            let (before, from) = rest.split_at(open);
-            written.push_str(before);
-            let braced = from[1..].split_once('}').map(|(name, _)| name);
-            let found = self.values.iter().find(|(name, _)| Some(*name) == braced);
-            match found {
-                Some((name, value)) => {
-                    written.push_str(value);
-                    rest = &from[name.len() + 2..];
-                }
-                // The brace belongs to the statement, as in '{}'.
-                None => {
-                    written.push('{');
-                    rest = &from[1..];
-                }
-            }
-        }
-        written.push_str(rest);
-        written.into()
+        names.set("is_first_attempt", is_first_attempt());
+        names.set("headers_bytes_max", HEADERS_BYTES_MAX.to_string());
+        names.set("reserved_headers", RESERVED_HEADERS.map(literal).join(", "));
+        names
     }
 }
 
@@ -259,74 +143,8 @@ fn is_first_attempt() -> String {
     )
 }
 
-/// A text as an SQL literal. Backslashes are literal, since `standard_conforming_strings` is on by default; if a person
-/// turned it off, a name with a backslash fails to parse, but cannot end the literal.
+/// A string as an SQL literal. Backslashes are literal, since `standard_conforming_strings` is on by default. If it is off, a
+/// name with a backslash fails to parse, but cannot end the literal.
 pub(crate) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
-}
-
-/// A statement that gets its names when it is first used. All statements together take about 100 KB per outbox, and an
-/// idle one uses few of them.
-pub(crate) struct Statement {
-    names: Arc<Names>,
-    text: &'static str,
-    written: OnceLock<Arc<str>>,
-}
-
-impl Statement {
-    pub(crate) fn new(names: &Arc<Names>, text: &'static str) -> Self {
-        Statement { names: names.clone(), text, written: OnceLock::new() }
-    }
-
-    /// Changes the text before it gets its names.
-    pub(crate) fn edit(&mut self, edit: impl FnOnce(&str) -> String) {
-        self.written = self.names.write_into(&edit(self.text)).into();
-    }
-
-    /// Clones the text, also through a reference, where the derived method would only copy the reference.
-    pub(crate) fn clone(&self) -> Arc<str> {
-        Arc::clone(self)
-    }
-}
-
-impl Deref for Statement {
-    type Target = Arc<str>;
-
-    fn deref(&self) -> &Arc<str> {
-        self.written.get_or_init(|| self.names.write_into(self.text))
-    }
-}
-
-/// Makes a struct with one field per statement file, each with the names put in.
-macro_rules! statements {
-    ($($name:ident)*) => {
-        pub(crate) struct Statements {
-            $(pub(crate) $name: $crate::table::Statement,)*
-        }
-
-        impl Statements {
-            pub(crate) fn new(names: &$crate::table::Names) -> Self {
-                let names = ::std::sync::Arc::new(names.clone());
-                Statements {
-                    $($name: $crate::table::Statement::new(&names, include_str!(concat!("sql/", stringify!($name), ".sql"))),)*
-                }
-            }
-        }
-    };
-}
-pub(crate) use statements;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_name_is_put_in_once_and_not_looked_at_again() {
-        let names = Names::postgres(&TableName::parse("\"{control}\".\"a\"\"b\"").unwrap());
-
-        assert_eq!(
-            &*names.write_into("{table} '{}' {control}"),
-            r#""{control}"."a""b" '{}' "{control}"."a""b_control""#
-        );
-    }
 }

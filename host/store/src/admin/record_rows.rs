@@ -4,7 +4,7 @@ use outboxd_core::{Checkpoint, MessageId};
 use uuid::Uuid;
 
 use crate::from_row::from_row;
-use crate::row::{RowId, SummaryRow, count};
+use crate::row::{SummaryRow, count};
 use crate::text::Text;
 use crate::{Intervention, Listed, MessageStatus, Scanned, StoreError, Tallies, Tally};
 
@@ -42,8 +42,8 @@ impl From<ListedRow> for Listed {
 }
 
 from_row! {
-    pub(crate) struct StatusRow<Id> {
-        id: Id,
+    pub(crate) struct StatusRow {
+        id: Text,
         state: String,
         reason: Option<Text>,
         attempts: i64,
@@ -56,10 +56,10 @@ from_row! {
 }
 
 /// Reads the rows of statuses.sql. No action applies to a row whose state is unknown, so it is left out.
-pub(crate) fn statuses<Id: RowId>(rows: Vec<StatusRow<Id>>) -> Vec<MessageStatus> {
-    let status = |row: StatusRow<Id>| {
+pub(crate) fn statuses(rows: Vec<StatusRow>) -> Vec<MessageStatus> {
+    let status = |row: StatusRow| {
         Some(MessageStatus {
-            id: MessageId(row.id.uuid().ok()?),
+            id: MessageId(row.id.0.parse().ok()?),
             state: row.state.parse().ok()?,
             reason: row.reason.map(String::from),
             attempts: count(row.attempts),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use outboxd_core::{CAUSE_ERROR_CHARS, Checkpoint, Clues, ERROR_BYTES_MAX, MessageId, Reason, State};
@@ -9,6 +10,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::needle::Needle;
+use crate::statement::Statement;
 use crate::{HistoryEntry, MessageDetail, MessageSummary, Period, StoreError, Tallies, Tally};
 
 /// Searches the outbox, and keeps the changes of people and the sums of relays. The last four functions fail as
@@ -150,15 +152,16 @@ impl Search {
         if self.oldest_first { "asc" } else { "desc" }
     }
 
-    /// Completes scan.sql for PostgreSQL or SQLite, and returns it with the strings of the needle's replacements.
+    /// Fills the slots of scan.sql for PostgreSQL or SQLite, and returns it with the strings of the needle's replacements.
     /// `element` writes the expression for one of those strings by its index.
-    pub(crate) fn statement(&self, template: &str, element: fn(usize) -> String) -> (String, Vec<String>) {
+    pub(crate) fn statement(&self, scan: &Statement, element: fn(usize) -> String) -> (Arc<str>, Vec<String>) {
         let pairs = self.needle().unwrap_or_default().replacements;
         let arguments = (0..pairs.len()).map(|pair| format!(", {}, {})", element(2 * pair), element(2 * pair + 1)));
-        let sql = template
-            .replace("{direction}", self.direction())
-            .replace("{replace_calls}", &"replace(".repeat(pairs.len()))
-            .replace("{replace_arguments}", &arguments.collect::<String>());
+        let sql = scan.with([
+            ("direction", self.direction().into()),
+            ("replace_calls", "replace(".repeat(pairs.len())),
+            ("replace_arguments", arguments.collect()),
+        ]);
         (sql, pairs.into_flattened())
     }
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::StoreError;
 use crate::from_row::from_row;
-use crate::row::{RowId, headers, milliseconds};
+use crate::row::{headers, milliseconds};
 use crate::text::Text;
 
 /// Replays messages. A purge may run at the same time: each row is either replayed or deleted, never both.
@@ -106,17 +106,17 @@ pub(crate) fn checkpoints_deleted(result: Result<u64, StoreError>) -> Result<(),
 }
 
 from_row! {
-    pub(crate) struct FactsRow<Id> {
-        id: Id,
+    pub(crate) struct FactsRow {
+        id: Text,
         seq: i64,
         headers: Text,
         is_expired: bool,
     }
 }
 
-pub(crate) fn facts<Id: RowId>(rows: Vec<FactsRow<Id>>) -> Vec<ReplayFacts> {
-    let facts = |row: FactsRow<Id>| {
-        let id = MessageId(row.id.uuid().ok()?);
+pub(crate) fn facts(rows: Vec<FactsRow>) -> Vec<ReplayFacts> {
+    let facts = |row: FactsRow| {
+        let id = MessageId(row.id.0.parse().ok()?);
         Some(ReplayFacts { id, seq: row.seq, headers: headers(&row.headers.0), is_expired: row.is_expired })
     };
     rows.into_iter().filter_map(facts).collect()

@@ -3,7 +3,6 @@
 //! Only [`EndpointTarget`] carries secrets, and only an attempt loads it.
 
 pub(crate) mod rows;
-pub(crate) mod table;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Implements the operator actions for MySQL and MariaDB.
+//! Implements [`Database`] for MySQL and MariaDB.
 
 use std::time::Duration;
 
@@ -7,32 +7,73 @@ use outboxd_core::{MessageId, State};
 use uuid::Uuid;
 
 use super::MySql;
-use super::literal::{Sql, fill, list};
+use super::literal::{Literal, Sql, fill, list};
+use super::privileges::{self, PRIVILEGE_LACKING};
 use super::sample::{COUNTED_MAX, sample};
 use super::session::answer;
 use super::turns::{FirstWaiting, Locked, hex, unhex, update_keys};
-use crate::admin::PAYLOAD_SHOWN_BYTES_MAX;
-use crate::admin::purge::past_refused;
+use crate::admin::purge::Undeletable;
+use crate::admin::record_rows::scanned;
+use crate::database::{AnyRow, Database, Parameter, Query, Reader};
 use crate::key_updates::KeyUpdate;
-use crate::row::{DetailRow, KeyRow, SpacedRow, StatsRow, SummaryRow, milliseconds};
-use crate::text::Text;
+use crate::refusals::Refusals;
+use crate::row::{KeyRow, StatsRow, SummaryRow, milliseconds};
+use crate::statement::CommonStatements;
 use crate::{
-    Changed, EndpointCounts, Finished, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, KeyWait, MessageDetail,
-    MessageFilter, MessageSummary, Operation, OutboxAdmin, Schema, Selection, SnapshotHolder, SpacedTopic, StoreError,
-    TopicStats, TopicWaits,
+    Finished, KEY_DEPTH_MAX, MessageFilter, NewCopy, Operation, Period, Requeue, Scanned, Search, SnapshotHolder,
+    StoreError, Tally,
 };
 
-/// The server's error for a missing global privilege, such as PROCESS.
-pub(super) const PRIVILEGE_LACKING: u16 = 1227;
-
 #[async_trait]
-impl OutboxAdmin for MySql {
-    async fn list(
+impl Database for MySql {
+    fn sql(&self) -> &CommonStatements {
+        &self.sql
+    }
+
+    fn payload_max(&self) -> i64 {
+        self.payload_max.try_into().unwrap_or(i64::MAX)
+    }
+
+    fn undeletable(&self) -> (&Undeletable, &Refusals) {
+        (&self.left, &self.refusals)
+    }
+
+    async fn rows_for<T: AnyRow>(&self, reader: Reader, query: Query) -> Result<Vec<T>, StoreError> {
+        match reader {
+            Reader::Attempt => self.checkpoints.rows(bound(query)).await,
+            Reader::Maintenance | Reader::Operator => self.people.rows(bound(query)).await,
+        }
+    }
+
+    async fn execute(&self, query: Query) -> Result<u64, StoreError> {
+        self.people.change(bound(query)).await
+    }
+
+    async fn execute_if(&self, first: Query, then: Query) -> Result<bool, StoreError> {
+        let (first, then) = (bound(first), bound(then));
+        let written = self.people.transact(move |session| {
+            Box::pin(async move {
+                session.require_writable();
+                let has_matched = session.change(first).await? > 0;
+                if has_matched {
+                    session.queue(then);
+                }
+                Ok(has_matched)
+            })
+        });
+        written.await
+    }
+
+    fn wake_relay(&self) {
+        self.signal.raise();
+    }
+
+    async fn list_rows(
         &self,
         MessageFilter { state, topic, reason }: &MessageFilter,
         after: Option<MessageId>,
         limit: u32,
-    ) -> Result<Vec<MessageSummary>, StoreError> {
+    ) -> Result<Vec<SummaryRow>, StoreError> {
         let (index, phases) = match state {
             Some(State::Pending | State::Processing) => ("ended", list(["live"])),
             Some(state @ (State::Held | State::Dead)) => ("ended", list([state.as_str()])),
@@ -41,54 +82,45 @@ impl OutboxAdmin for MySql {
             Some(State::Delivered) | None => ("primary", list(["live", "held", "dead", "delivered"])),
         };
         let (state, after) = (state.map(State::as_str), after.map(|id| id.0));
-        let page =
-            fill!(self.sql.list, fill!(self.sql.summary), fill!(index), phases, state, topic, reason, after, limit);
-        Ok(self.people.rows::<SummaryRow>(page).await?.into_iter().map(MessageSummary::from).collect())
+        self.people.rows(fill!(self.sql.list, fill!(index), phases, state, topic, reason, after, limit)).await
     }
 
-    async fn show(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
-        let show = fill!(self.sql.show, fill!(self.sql.summary), id.0, PAYLOAD_SHOWN_BYTES_MAX);
-        Ok(self.people.rows::<DetailRow>(show).await?.pop().map(|row| row.detail(PAYLOAD_SHOWN_BYTES_MAX as u64)))
-    }
-
-    async fn stats(&self) -> Result<Vec<TopicStats>, StoreError> {
+    async fn stats_rows(&self) -> Result<Vec<StatsRow>, StoreError> {
         let (sampled, step) = match self.people.rows(fill!(self.sql.span, COUNTED_MAX)).await?[..] {
             [(COUNTED_MAX, first, last)] => sample(first, last),
             _ => (fill!("false"), 1),
         };
-        let rows: Vec<StatsRow> = self.people.rows(fill!(self.sql.stats, COUNTED_MAX, sampled, step)).await?;
-        Ok(rows.into_iter().map(TopicStats::from).collect())
+        self.people.rows(fill!(self.sql.stats, COUNTED_MAX, sampled, step)).await
     }
 
-    async fn waits(&self) -> Result<Vec<TopicWaits>, StoreError> {
-        self.people.rows(fill!(self.sql.waits)).await.map(TopicWaits::from_rows)
+    async fn key_rows(&self, keys: Query) -> Result<Vec<KeyRow>, StoreError> {
+        let keys = bound(keys);
+        let keys = self.people.run(move |session| {
+            Box::pin(async move {
+                let mut keys: Vec<KeyRow> = session.rows(keys).await?;
+                for one in &keys {
+                    let head = one.head.as_deref().and_then(unhex);
+                    session.queue(fill!(session.sql.depth, one.topic.0, one.key.0, head, KEY_DEPTH_MAX));
+                }
+                let depths: Vec<(i64,)> = session.send().await?;
+                keys.iter_mut().zip(depths).for_each(|(key, (depth,))| key.depth = depth);
+                Ok(keys)
+            })
+        });
+        keys.await
     }
 
-    async fn key_wait(&self, topic: &str, key: &str) -> Result<KeyWait, StoreError> {
-        self.people.rows(fill!(self.sql.key_wait, topic, key)).await.map(KeyWait::from_rows)
+    async fn choose(&self, ids: Vec<MessageId>, operation: Operation, limit: u32) -> Result<Vec<MessageId>, StoreError> {
+        match operation {
+            Operation::Redrive => self.choose_where(&ids, fill!("phase = 'dead'"), "ended_at, id", limit).await,
+            _ => self.choose_where(&ids, fill!("state = 'pending'"), "id", limit).await,
+        }
     }
 
-    async fn endpoint_counts(&self, within: Duration) -> Result<EndpointCounts, StoreError> {
-        self.people.rows(fill!(self.sql.endpoint_counts, milliseconds(within))).await.map(EndpointCounts::from_rows)
-    }
-
-    async fn redrive(
-        &self,
-        selection: &Selection,
-        limit: u32,
-        first_after: Duration,
-        spacing: Duration,
-    ) -> Result<u64, StoreError> {
-        let (ids, _) = selection.resolve(self, Operation::Redrive).await?;
-        let ids = self.choose(&ids, fill!("phase = 'dead'"), "ended_at, id", limit).await?;
-        self.wake_after(fill!(self.sql.redrive, ids, milliseconds(first_after), milliseconds(spacing))).await
-    }
-
-    async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
-        let (ids, states) = selection.resolve(self, Operation::Discard).await?;
+    async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError> {
         let states = list(states.iter().map(|state| state.as_str()));
         let applies = fill!("state in (?1) and not (state = 'dead' and reason <=> 'discarded')", states);
-        let ids = self.choose(&ids, applies, "id", limit).await?;
+        let ids = uuids(&self.choose_where(ids, applies, "id", limit).await?);
         let discarded = self.people.transact(move |session| {
             Box::pin(async move {
                 let locked: Vec<Locked> = session.rows(fill!(session.sql.lock, ids, states, fill!(""))).await?;
@@ -97,89 +129,63 @@ impl OutboxAdmin for MySql {
                 Ok(locked.len() as u64)
             })
         });
-        discarded.await.inspect(|_| self.signal.raise())
+        discarded.await
     }
 
-    async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
-        let (ids, _) = selection.resolve(self, Operation::RetryNow).await?;
-        let ids = self.choose(&ids, fill!("state = 'pending'"), "id", limit).await?;
-        self.wake_after(fill!(self.sql.retry_now, ids)).await
-    }
-
-    async fn purge(&self, finished: Finished, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
-        let state = if finished == Finished::Dead { "dead" } else { "delivered" };
-        let purge = |limit: i64, leave: i64| {
-            self.people.transact(move |session| {
-                Box::pin(async move {
-                    let (sql, age_ms) = (session.sql, milliseconds(older_than));
-                    let ids: Vec<Uuid> = session.column(fill!(sql.finished, state, age_ms, limit, leave)).await?;
-                    let ids: Vec<Uuid> =
-                        session.column(fill!(sql.lock, list(ids), state, fill!("skip locked"))).await?;
-                    session.change(fill!(sql.purge, list(ids))).await
-                })
-            })
-        };
-        past_refused(finished, limit, &self.left, &self.refusals, purge).await
-    }
-
-    fn replays(&self) -> Result<&dyn crate::OutboxReplay, StoreError> {
-        Ok(self)
-    }
-
-    async fn pause(&self, topic: &str) -> Result<Changed, StoreError> {
-        // The statement ignores errors, and would cut the topic.
-        if topic.len() > 1000 {
-            return Err(StoreError::Refused(format!("the topic has {} bytes; MySQL takes 1000", topic.len())));
-        }
-        self.people.change(fill!(self.sql.pause, topic)).await.map(Changed::from_rows)
-    }
-
-    async fn resume(&self, topic: &str) -> Result<Changed, StoreError> {
-        self.wake_after(fill!(self.sql.resume, topic)).await.map(Changed::from_rows)
-    }
-
-    async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, StoreError> {
-        let keys = fill!(self.sql.keys, filter.topic, filter.state.map(KeyState::as_str), limit);
-        let keys = self.people.run(move |session| {
+    async fn purge_batch(&self, state: Finished, age: Duration, limit: i64, skip: i64) -> Result<u64, StoreError> {
+        let state = if state == Finished::Dead { "dead" } else { "delivered" };
+        let purged = self.people.transact(move |session| {
             Box::pin(async move {
-                let keys: Vec<KeySummary> = session.rows::<KeyRow>(keys).await?.into_iter().map(From::from).collect();
-                for one in &keys {
-                    let head = one.head.as_deref().and_then(unhex);
-                    session.queue(fill!(session.sql.depth, one.topic, one.key, head, KEY_DEPTH_MAX));
-                }
-                let depths: Vec<(i64,)> = session.send().await?;
-                Ok(keys
-                    .into_iter()
-                    .zip(depths)
-                    .map(|(key, (depth,))| KeySummary { depth: depth as u64, ..key })
-                    .collect())
+                let sql = session.sql;
+                let ids: Vec<Uuid> = session.column(fill!(sql.finished, state, milliseconds(age), limit, skip)).await?;
+                let ids: Vec<Uuid> = session.column(fill!(sql.lock, list(ids), state, fill!("skip locked"))).await?;
+                session.change(fill!(sql.purge, list(ids))).await
             })
         });
-        keys.await
+        purged.await
     }
 
-    async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
-        self.wake_after(fill!(self.sql.skip_key, topic, key)).await.map(Changed::from_rows)
+    async fn purge_replace_keys(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
+        let age_ms = milliseconds(older_than);
+        let old: Vec<(Vec<u8>, Vec<u8>)> = self.people.rows(fill!(self.sql.old_replacements, age_ms, limit)).await?;
+        let deletes: Vec<Sql> =
+            old.iter().map(|(topic, key)| fill!(self.sql.purge_replacements, topic, key, age_ms)).collect();
+        // Each commits by itself, so that none holds a key while it waits for another.
+        let purged = self.people.run(move |session| {
+            session.require_writable();
+            deletes.into_iter().for_each(|delete| session.queue(delete));
+            Box::pin(session.change(fill!("do 0")))
+        });
+        purged.await
     }
 
-    async fn resume_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
-        self.wake_after(fill!(self.sql.resume_key, topic, key)).await.map(Changed::from_rows)
+    async fn remove_cancelled(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        let ids = uuids(ids);
+        let removed = self.people.transact(move |session| {
+            Box::pin(async move {
+                let locked: Vec<Uuid> = session.column(fill!(session.sql.cancel_remove, ids)).await?;
+                session.queue(fill!(session.sql.purge, list(&locked)));
+                Ok(locked.len() as u64)
+            })
+        });
+        removed.await
     }
 
-    async fn kept(&self) -> Result<Option<crate::Kept>, StoreError> {
-        self.people.rows(fill!(self.sql.kept)).await.map(crate::Kept::from_rows)
+    async fn cancel_copies(&self, topics: Vec<String>, ids: &[MessageId]) -> Result<u64, StoreError> {
+        let (topics, originals) = (list(topics), list(ids.iter().map(MessageId::to_string)));
+        // One statement, so that it finds a copy that changes its phase meanwhile.
+        let [live, held] = ["live", "held"].map(|phase| fill!(self.sql.cancel_copies, topics, originals, phase));
+        let dead = fill!(self.sql.cancel_dead_copies, topics, originals);
+        let copies: Vec<(Vec<u8>, Uuid)> =
+            self.people.rows(fill!("?1 union all ?2 union all ?3", live, held, dead)).await?;
+        if copies.is_empty() {
+            return Ok(0);
+        }
+        let rows = list(copies.iter().map(|(topic, id)| fill!("(?1, ?2)", topic, id.to_string())));
+        self.people.change(fill!(self.sql.cancel_record, rows)).await
     }
 
-    async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError> {
-        Ok(self.people.rows::<SpacedRow>(fill!(self.sql.spaced)).await?.into_iter().map(SpacedTopic::from).collect())
-    }
-
-    async fn ordered_topics(&self) -> Result<Vec<String>, StoreError> {
-        let topics: Vec<(Text,)> = self.people.rows(fill!(self.sql.ordered_topics)).await?;
-        Ok(topics.into_iter().map(|(topic,)| topic.0).collect())
-    }
-
-    async fn unorder(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
+    async fn release_held(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
         let topic = topic.to_owned();
         let changed = self.people.transact(move |session| {
             Box::pin(async move {
@@ -199,23 +205,81 @@ impl OutboxAdmin for MySql {
         changed.await
     }
 
-    async fn complete_cancellations(&self, limit: u32) -> Result<u64, StoreError> {
-        crate::cancellations::complete(self, limit).await
+    /// `pause.sql` ignores errors, and would cut the topic.
+    fn check_topic(&self, topic: &str) -> Result<(), StoreError> {
+        match topic.len() {
+            ..=1000 => Ok(()),
+            bytes => Err(StoreError::Refused(format!("the topic has {bytes} bytes; MySQL takes 1000"))),
+        }
     }
 
-    async fn purge_replacements(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
-        self.purge_old_replacements(older_than, limit).await
+    async fn scan_window(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError> {
+        let Search { ids, time_ms, topics, keys, id_end, failed, not_due, .. } = search;
+        let (states, reasons) = (list(search.state_words()), list(search.reason_words()));
+        let moment = |ms: i64| fill!("(timestamp '1970-01-01 00:00:00' + interval ?1 * 1000 microsecond)", ms);
+        let (since, until) = (moment(time_ms.start), moment(time_ms.end));
+        let (index, scope) = match search.is_wide() {
+            true => ("primary", fill!("true")),
+            false => ("ended", fill!(self.sql.scope, states, *time_ms == Search::ALWAYS, since, until)),
+        };
+        let (topics, keys, headers) = (list(topics), list(keys), search.headers_json());
+        let contains = search.needle().map_or(fill!("true"), |needle| {
+            let calls = fill!("replace(".repeat(needle.replacements.len()));
+            let add = |arguments: Sql, [from, to]: &[String; 2]| fill!("?1, ?2, ?3)", arguments, from, to);
+            fill!(self.sql.contains, needle.text, calls, needle.replacements.iter().fold(fill!(""), add))
+        });
+        let matches =
+            fill!(self.sql.matches, states, topics, keys, reasons, headers, contains, id_end, failed, not_due);
+        let (index, first, last, direction) = (fill!(index), ids.start(), ids.end(), fill!(search.direction()));
+        let scan = fill!(self.sql.scan, window, window + 1, limit + 2, index, scope, first, last, matches, direction);
+        Ok(scanned(self.people.rows(scan).await?, window, limit))
     }
 
-    async fn schema(&self) -> Result<Schema, StoreError> {
-        Ok(Schema::of(self.people.rows(fill!(self.sql.applied)).await?.pop()))
+    async fn write_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
+        let slot_now = |period: Period| fill!("timestampdiff(second, '1970-01-01', utc_timestamp()) * 1000 div ?1", period.slot_ms());
+        // Relays lock the rows in one order.
+        let mut tallies: Vec<&Tally> = tallies.iter().collect();
+        tallies.sort_by_key(|tally| (&tally.topic, &tally.cause));
+        let rows = Period::ALL.into_iter().flat_map(|period| {
+            tallies.iter().map(move |Tally { topic, cause, delivered, failed, waited_ms }| {
+                let (slot_ms, slot) = (period.slot_ms(), slot_now(period));
+                fill!("(?1, ?2, ?3, ?4, ?5, ?6, ?7)", slot_ms, slot, topic, cause, delivered, failed, waited_ms)
+            })
+        });
+        let old = |period: Period| {
+            fill!("slot_ms = ?1 and slot <= ?2 - ?3", period.slot_ms(), slot_now(period), period.slots())
+        };
+        let add = fill!(self.sql.add_tallies, Sql::any(Period::ALL.into_iter().map(old)), list(rows));
+        if tallies.is_empty() { Ok(()) } else { self.people.change(add).await.map(drop) }
     }
 
-    async fn ping(&self) -> Result<(), StoreError> {
-        self.people.change(fill!("do 1")).await.map(drop)
+    async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
+        // Rows are locked in the order of their IDs, like everywhere else.
+        let mut messages = messages.to_vec();
+        messages.sort_by_key(|one| one.id);
+        let statement = |one: &Requeue| {
+            fill!(self.sql.requeue, one.id.0, one.state.as_str(), one.frees_dedup_key, milliseconds(one.after))
+        };
+        let statements = messages.iter().map(statement).collect();
+        self.change_all(statements).await
     }
 
-    async fn oldest_snapshot(&self) -> Result<Option<SnapshotHolder>, StoreError> {
+    async fn write_copies(&self, copies: &[NewCopy]) -> Result<u64, StoreError> {
+        let statement = |copy: &NewCopy| {
+            let (headers, after_ms) = (copy.headers_json().to_string(), milliseconds(copy.after));
+            fill!(self.sql.insert_copies, copy.id.0, copy.original.0, copy.topic, copy.key, headers, after_ms)
+        };
+        let statements = copies.iter().map(statement).collect();
+        self.change_all(statements).await
+    }
+
+    async fn endpoint_grant(&self) -> Result<Option<String>, StoreError> {
+        let (probe, table) = (fill!(self.sql.endpoint_grant), self.endpoints_table.clone());
+        let privileges = "select, insert, update, delete";
+        self.people.run(move |session| Box::pin(privileges::missing(session, probe, privileges, table))).await
+    }
+
+    async fn snapshot_holder(&self) -> Result<Option<SnapshotHolder>, StoreError> {
         let holder = self.people.run(|session| {
             Box::pin(async move {
                 match session.rows(fill!(session.sql.oldest_snapshot)).await {
@@ -229,21 +293,46 @@ impl OutboxAdmin for MySql {
 }
 
 impl MySql {
-    /// Lists the ids of the selected messages that meet a command's condition.
-    async fn choose(
+    /// Returns the first `limit` of the messages that meet a condition.
+    async fn choose_where(
         &self,
         ids: &[MessageId],
         condition: Sql,
         order: &'static str,
         limit: u32,
-    ) -> Result<Sql, StoreError> {
-        let ids = list(ids.iter().map(|id| id.0));
-        let choose = fill!(self.sql.choose, ids, condition, fill!(order), limit);
-        Ok(list(self.people.rows::<(Uuid,)>(choose).await?.into_iter().map(|(id,)| id)))
+    ) -> Result<Vec<MessageId>, StoreError> {
+        let chosen = self.people.rows(fill!(self.sql.choose, uuids(ids), condition, fill!(order), limit)).await?;
+        Ok(chosen.into_iter().map(|(id,)| MessageId(id)).collect())
     }
 
-    /// Runs a statement that may make messages due, and answers how many rows it matched.
-    async fn wake_after(&self, statement: Sql) -> Result<u64, StoreError> {
-        self.people.change(statement).await.inspect(|_| self.signal.raise())
+    /// Runs the statements in one transaction, and returns how many rows they matched.
+    async fn change_all(&self, statements: Vec<Sql>) -> Result<u64, StoreError> {
+        let changed = self.people.transact(move |session| {
+            Box::pin(async move {
+                statements.into_iter().for_each(|statement| session.queue(statement));
+                session.change(fill!("do 1")).await
+            })
+        });
+        changed.await
     }
+}
+
+impl Literal for Parameter {
+    fn write(&self, sql: &mut String) {
+        match self {
+            Parameter::Text(text) => text.write(sql),
+            Parameter::Number(number) => number.write(sql),
+            Parameter::Id(id) => id.write(sql),
+            Parameter::Texts(texts) => list(texts).write(sql),
+            Parameter::Ids(ids) => list(ids).write(sql),
+        }
+    }
+}
+
+fn bound(Query { sql, parameters }: Query) -> Sql {
+    Sql::new(&sql, &Vec::from_iter(parameters.iter().map(|value| value as &dyn Literal)))
+}
+
+fn uuids(ids: &[MessageId]) -> Sql {
+    list(ids.iter().map(|id| id.0))
 }

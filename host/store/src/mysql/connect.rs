@@ -19,7 +19,7 @@ use crate::refusals::Refusals;
 use crate::row::milliseconds;
 use crate::servers::admission::Class;
 use crate::servers::poll::Member;
-use crate::table::Names;
+use crate::statement::Names;
 use crate::wake::Signal;
 use crate::way::Way;
 use crate::{Notify, OnDelivered, StoreError, StoreOptions};

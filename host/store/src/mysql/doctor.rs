@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use sqlx::Connection;
 
 use super::Statements;
-use super::admin::PRIVILEGE_LACKING;
+use super::privileges::PRIVILEGE_LACKING;
 use super::connect::settings;
 use super::driver::connector;
 use super::literal::fill;
@@ -16,7 +16,7 @@ use super::session::{Session, answer};
 use crate::doctor::{Finding, GRANTS, Verdict, clock, schema};
 use crate::error::within;
 use crate::from_row::from_row;
-use crate::table::Names;
+use crate::statement::Names;
 use crate::{SnapshotHolder, StoreError, StoreOptions};
 
 /// The server's error for a statement that names a missing index.

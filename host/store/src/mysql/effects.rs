@@ -2,17 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use outboxd_core::{Draft, Held, backquoted};
+use outboxd_core::{Draft, Held};
 use serde_json::json;
 use uuid::Uuid;
 
 use super::literal::{Sql, fill, list};
-use super::session::{Session, answer};
+use super::session::Session;
 use crate::effects::{Effects, NewCopy};
 use crate::row::milliseconds;
-
-/// The error number for a missing table privilege.
-pub(super) const TABLE_ACCESS_DENIED: u16 = 1142;
 
 /// Queues the follow-ups of the messages whose lease `is_held`.
 pub(super) fn publish(session: &mut Session<'_>, effects: &Effects, is_held: impl Fn(&Held) -> bool) {
@@ -40,17 +37,4 @@ fn dedup_key(scope: &str) -> Sql {
         true => fill!("o.dedup_key"),
         false => fill!("cast(sha2(concat(?1, o.dedup_key), 256) as binary)", scope),
     }
-}
-
-/// Returns the `grant` statement that this user needs to insert into `table`, if any.
-pub(super) async fn missing_insert(session: &mut Session<'_>, table: String) -> sqlx::Result<Option<String>> {
-    // Even an insert of no rows can reach a replica's binary log.
-    session.require_writable();
-    match session.change(fill!(session.sql.may_insert)).await {
-        Err(error) if answer(&error).is_some_and(|answer| answer.number() == TABLE_ACCESS_DENIED) => {}
-        tried => return tried.map(|_| None),
-    }
-    let (account,): (String,) = session.row(fill!("select current_user()")).await?;
-    let (user, host) = account.rsplit_once('@').unwrap_or((&account, "%"));
-    Ok(Some(format!("grant insert on {table} to {}@{}", backquoted(user), backquoted(host))))
 }

@@ -10,14 +10,14 @@ use tracing::{info, warn};
 use super::Statements;
 use super::connect::settings;
 use super::driver::connector;
-use super::effects::TABLE_ACCESS_DENIED;
+use super::privileges::TABLE_ACCESS_DENIED;
 use super::literal::fill;
 use super::procedures::{self, Drops};
 use super::server::server;
 use super::session::{Session, answer};
 use crate::error::MYSQL_TABLE_MISSING;
 use crate::schema::{Migrated, Migration, foreign, plan};
-use crate::table::Names;
+use crate::statement::Names;
 use crate::text::Text;
 use crate::{Printed, Procedures, StoreError, StoreOptions, Verdict};
 

@@ -10,7 +10,8 @@ use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, Settlement};
 use uuid::Uuid;
 
 use super::MySql;
-use super::effects::{missing_insert, publish};
+use super::effects::publish;
+use super::privileges;
 use super::literal::{Sql, fill, list};
 use super::turns::{Locked, hex, update_keys};
 use crate::change::{Change, DELETED};
@@ -70,7 +71,7 @@ impl OutboxStore for MySql {
 
     async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
         let table = self.table.clone();
-        self.people.run(move |session| Box::pin(missing_insert(session, table))).await
+        self.people.run(move |session| Box::pin(privileges::missing(session, fill!(session.sql.may_insert), "insert", table))).await
     }
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {

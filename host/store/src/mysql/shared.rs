@@ -18,7 +18,7 @@ use crate::servers::admission::Class;
 use crate::servers::budget::{Budget, Slot};
 use crate::servers::poll::{Member, POLL_LOCK_TIMEOUT, Poller, Probe};
 use crate::servers::pool::{Borrower, DatabasePool, ServerPool, new_id};
-use crate::table::Names;
+use crate::statement::Names;
 use crate::text::Text;
 use crate::way::Way;
 use crate::{Notify, Store, StoreError, StoreOptions};

@@ -1,214 +1,218 @@
-//! Implements the operator actions for PostgreSQL.
+//! Implements [`Database`] for PostgreSQL.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::{MessageId, State};
-use sqlx::postgres::PgRow;
-use sqlx::{AssertSqlSafe, FromRow};
+use serde_json::json;
+use sqlx::postgres::{PgArguments, PgRow};
+use sqlx::{AssertSqlSafe, FromRow, Row as _};
 use uuid::Uuid;
 
 use super::Postgres;
 use super::wake::Listener;
-use crate::admin::PAYLOAD_SHOWN_BYTES_MAX;
-use crate::admin::purge::past_refused;
-use crate::row::{DetailRow, KeyRow, SpacedRow, StatsRow, SummaryRow, milliseconds};
+use crate::admin::purge::Undeletable;
+use crate::admin::record_rows::scanned;
+use crate::admin::replay::{checkpoints_deleted, requeue_json};
+use crate::database::{AnyRow, Database, Parameter, Query, Reader, query};
+use crate::refusals::Refusals;
+use crate::row::{SummaryRow, count};
+use crate::statement::{CommonStatements, Statement};
 use crate::text::Text;
 use crate::{
-    Changed, EndpointCounts, Finished, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, KeyWait, Listening,
-    MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin, Schema, Selection, SnapshotHolder,
-    SpacedTopic, StoreError, TopicStats, TopicWaits,
+    Extent, Finished, HistoryEntry, Listed, Listening, MessageFilter, MessageSummary, Period, Requeue, Scanned, Search,
+    SnapshotHolder, StoreError, Tally,
 };
 
+type Bound = sqlx::query::Query<'static, sqlx::Postgres, PgArguments>;
+
 #[async_trait]
-impl OutboxAdmin for Postgres {
-    async fn list(
+impl Database for Postgres {
+    fn sql(&self) -> &CommonStatements {
+        &self.sql
+    }
+
+    fn payload_max(&self) -> i64 {
+        self.payload_max
+    }
+
+    fn undeletable(&self) -> (&Undeletable, &Refusals) {
+        (&self.left, &self.refusals)
+    }
+
+    async fn rows_for<T: AnyRow>(&self, reader: Reader, query: Query) -> Result<Vec<T>, StoreError> {
+        self.fetch(reader, self.bound(query)).await
+    }
+
+    async fn execute(&self, query: Query) -> Result<u64, StoreError> {
+        let query = self.bound(query);
+        Ok(self.people.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
+    }
+
+    async fn execute_if(&self, first: Query, then: Query) -> Result<bool, StoreError> {
+        let (first, then) = (self.bound(first), self.bound(then));
+        let written = self.people.transact(move |connection| {
+            Box::pin(async move {
+                let has_matched = first.execute(&mut *connection).await?.rows_affected() > 0;
+                if has_matched {
+                    then.execute(&mut *connection).await?;
+                }
+                Ok(has_matched)
+            })
+        });
+        written.await
+    }
+
+    fn wake_relay(&self) {
+        self.signal.raise();
+    }
+
+    fn made_dead(&self, rows: u64) {
+        if let Some(vacuum) = &self.vacuum {
+            vacuum.made_dead(rows);
+        }
+    }
+
+    async fn list_rows(
         &self,
-        filter: &MessageFilter,
+        MessageFilter { state, topic, reason }: &MessageFilter,
         after: Option<MessageId>,
         limit: u32,
-    ) -> Result<Vec<MessageSummary>, StoreError> {
-        let query =
-            query(&self.sql.list).bind(filter.state.map(State::as_str)).bind(&filter.topic).bind(&filter.reason);
-        let rows: Vec<SummaryRow> = self.fetch_all(query.bind(after.map(|id| id.0)).bind(i64::from(limit))).await?;
-        Ok(rows.into_iter().map(MessageSummary::from).collect())
+    ) -> Result<Vec<SummaryRow>, StoreError> {
+        self.rows(query!(self.sql.list, state.map(State::as_str), topic.as_deref(), reason.as_deref(), after, limit)).await
     }
 
-    async fn show(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
-        let query = query(&self.sql.show).bind(id.0).bind(PAYLOAD_SHOWN_BYTES_MAX);
-        Ok(self.fetch_all::<DetailRow>(query).await?.pop().map(|row| row.detail(PAYLOAD_SHOWN_BYTES_MAX as u64)))
-    }
-
-    async fn stats(&self) -> Result<Vec<TopicStats>, StoreError> {
-        Ok(self.fetch_all::<StatsRow>(query(&self.sql.stats)).await?.into_iter().map(TopicStats::from).collect())
-    }
-
-    async fn waits(&self) -> Result<Vec<TopicWaits>, StoreError> {
-        self.fetch_all(query(&self.sql.waits)).await.map(TopicWaits::from_rows)
-    }
-
-    async fn key_wait(&self, topic: &str, key: &str) -> Result<KeyWait, StoreError> {
-        self.fetch_all(query(&self.sql.key_wait).bind(topic).bind(key)).await.map(KeyWait::from_rows)
-    }
-
-    async fn endpoint_counts(&self, within: Duration) -> Result<EndpointCounts, StoreError> {
-        self.fetch_all(query(&self.sql.endpoint_counts).bind(milliseconds(within))).await.map(EndpointCounts::from_rows)
-    }
-
-    async fn redrive(
-        &self,
-        selection: &Selection,
-        limit: u32,
-        first_after: Duration,
-        spacing: Duration,
-    ) -> Result<u64, StoreError> {
-        let (ids, _) = selection.resolve(self, Operation::Redrive).await?;
-        let query = query(&self.sql.redrive).bind(uuids(&ids)).bind(i64::from(limit));
-        let query = query.bind(milliseconds(spacing)).bind(milliseconds(first_after));
-        self.execute(query).await.inspect(|count| self.made_dead(*count))
-    }
-
-    async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
-        let (ids, states) = selection.resolve(self, Operation::Discard).await?;
-        let discard = sqlx::query_scalar(AssertSqlSafe(self.sql.discard.clone())).persistent(self.prepared);
-        let discard = discard
-            .bind(uuids(&ids))
-            .bind(Vec::from_iter(states.iter().map(|state| state.as_str())))
-            .bind(i64::from(limit));
-        let free_keys = query(&self.sql.free_discarded).persistent(self.prepared);
-        let discarded = self
-            .people
-            .transact(move |connection| {
-                Box::pin(async move {
-                    let discarded: Vec<Uuid> = discard.fetch_all(&mut *connection).await?;
-                    let count = discarded.len() as u64;
-                    if count > 0 {
-                        free_keys.bind(discarded).execute(&mut *connection).await?;
-                    }
-                    Ok(count)
-                })
+    async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError> {
+        let states = Vec::from_iter(states.iter().map(State::to_string));
+        let discard = self.bound(query!(self.sql.discard, ids, states, limit));
+        let free_keys = self.bound(query!(self.sql.free_discarded));
+        let discarded = self.people.transact(move |connection| {
+            Box::pin(async move {
+                let rows = discard.fetch_all(&mut *connection).await?;
+                let ids: Vec<Uuid> = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
+                if !ids.is_empty() {
+                    free_keys.bind(ids).execute(&mut *connection).await?;
+                }
+                Ok(rows.len() as u64)
             })
-            .await;
-        // A key may go on, whatever the database answered.
-        self.signal.raise();
-        discarded.inspect(|count| self.made_dead(*count))
+        });
+        discarded.await
     }
 
-    async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
-        let (ids, _) = selection.resolve(self, Operation::RetryNow).await?;
-        let query = query(&self.sql.retry_now).bind(uuids(&ids)).bind(i64::from(limit));
-        self.execute(query).await.inspect(|count| self.made_dead(*count))
+    async fn purge_batch(&self, state: Finished, age: Duration, limit: i64, skip: i64) -> Result<u64, StoreError> {
+        let purge = if state == Finished::Dead { &self.sql.purge_dead } else { &self.sql.purge_delivered };
+        self.execute(query!(purge, age, limit, skip)).await
     }
 
-    async fn purge(&self, state: Finished, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
-        let sql = match state {
-            Finished::Delivered => &self.sql.purge_delivered,
-            Finished::Dead => &self.sql.purge_dead,
-        };
-        let older_than_ms = milliseconds(older_than);
-        let purge = |limit: i64, leave: i64| self.execute(query(sql).bind(older_than_ms).bind(limit).bind(leave));
-        let purged = past_refused(state, limit, &self.left, &self.refusals, purge).await;
-        purged.inspect(|count| self.made_dead(*count))
-    }
-
-    fn replays(&self) -> Result<&dyn crate::OutboxReplay, StoreError> {
-        Ok(self)
-    }
-
-    async fn pause(&self, topic: &str) -> Result<Changed, StoreError> {
-        self.execute(query(&self.sql.pause).bind(topic)).await.map(Changed::from_rows)
-    }
-
-    async fn resume(&self, topic: &str) -> Result<Changed, StoreError> {
-        self.wake_after(query(&self.sql.resume).bind(topic)).await
-    }
-
-    async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, StoreError> {
-        let query = query(&self.sql.keys).bind(&filter.topic).bind(filter.state.map(KeyState::as_str));
-        let rows: Vec<KeyRow> = self.fetch_all(query.bind(i64::from(limit)).bind(KEY_DEPTH_MAX as i64)).await?;
-        Ok(rows.into_iter().map(KeySummary::from).collect())
-    }
-
-    async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
-        self.wake_after(query(&self.sql.skip_key).bind(topic).bind(key)).await
-    }
-
-    async fn resume_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
-        self.wake_after(query(&self.sql.resume_key).bind(topic).bind(key)).await
-    }
-
-    async fn kept(&self) -> Result<Option<crate::Kept>, StoreError> {
-        self.fetch_all(query(&self.sql.kept)).await.map(crate::Kept::from_rows)
-    }
-
-    async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError> {
-        Ok(self.fetch_all::<SpacedRow>(query(&self.sql.spaced)).await?.into_iter().map(SpacedTopic::from).collect())
-    }
-
-    async fn ordered_topics(&self) -> Result<Vec<String>, StoreError> {
-        let topics: Vec<(Text,)> = self.fetch_all(query(&self.sql.ordered_topics)).await?;
-        Ok(topics.into_iter().map(|(topic,)| topic.into()).collect())
-    }
-
-    async fn unorder(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
-        let rows: Vec<(i64,)> = self.fetch_all(query(&self.sql.unorder).bind(topic).bind(i64::from(limit))).await?;
+    async fn release_held(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
+        let rows: Vec<(i64,)> = self.rows(query!(self.sql.unorder, topic, limit)).await?;
         Ok(rows.first().map_or(0, |(changed,)| changed.unsigned_abs()))
     }
 
-    async fn complete_cancellations(&self, limit: u32) -> Result<u64, StoreError> {
-        crate::cancellations::complete(self, limit).await
+    async fn scan_window(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError> {
+        let scan = self.scan_query(&self.sql.scan, search, window, limit);
+        Ok(scanned(self.fetch(Reader::Operator, scan).await?, window, limit))
     }
 
-    async fn purge_replacements(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
-        self.execute(query(&self.sql.purge_replacements).bind(milliseconds(older_than)).bind(i64::from(limit))).await
+    async fn scan_with_failures(
+        &self,
+        search: &Search,
+        window: u32,
+        limit: u32,
+    ) -> Result<Option<(Scanned, Vec<Listed>)>, StoreError> {
+        let scan = self.scan_query(&self.sql.scan_failures, search, window, limit).bind(Extent::CAUSES.error_chars);
+        let rows: Vec<FailureRow> = self.fetch(Reader::Operator, scan).await?;
+        let scanned = scanned(rows.iter().map(|row| row.scanned), window, limit);
+        let matches =
+            rows.into_iter().filter_map(|FailureRow { scanned: (.., matches), listed }| matches.then_some(listed));
+        let listed = matches.take(scanned.ids.len()).collect();
+        Ok(Some((scanned, listed)))
     }
 
-    async fn schema(&self) -> Result<Schema, StoreError> {
-        Ok(Schema::of(self.fetch_all(query(&self.sql.applied)).await?.pop()))
+    async fn write_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
+        let add = self.bound(query!(self.sql.add_tallies)).bind(Period::ALL.map(Period::slot_ms));
+        let add = add.bind(Period::ALL.map(Period::slots)).bind(json!(tallies).to_string());
+        self.people.run(move |connection| Box::pin(add.execute(connection))).await.map(drop)
     }
 
-    async fn ping(&self) -> Result<(), StoreError> {
-        self.execute(query(&self.sql.ping)).await.map(drop)
+    async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
+        let ids: Vec<MessageId> = messages.iter().map(|one| one.id).collect();
+        checkpoints_deleted(self.execute(query!(self.sql.requeue_checkpoints, &ids[..])).await)?;
+        self.execute(query!(self.sql.requeue, &ids[..], requeue_json(messages))).await
     }
 
-    async fn oldest_snapshot(&self) -> Result<Option<SnapshotHolder>, StoreError> {
-        Ok(self.fetch_all(query(&self.sql.oldest_snapshot)).await?.into_iter().next())
+    async fn endpoint_grant(&self) -> Result<Option<String>, StoreError> {
+        Ok(self.rows(query!(self.sql.endpoint_grant)).await?.pop().map(|(grant,)| grant))
     }
 
-    fn listening(&self) -> Listening {
+    async fn snapshot_holder(&self) -> Result<Option<SnapshotHolder>, StoreError> {
+        Ok(self.rows(query!(self.sql.oldest_snapshot)).await?.into_iter().next())
+    }
+
+    fn listener_state(&self) -> Listening {
         self.listener.as_ref().map_or(Listening::Never, Listener::state)
     }
 }
 
-pub(super) type Query = sqlx::query::Query<'static, sqlx::Postgres, sqlx::postgres::PgArguments>;
-
-pub(super) fn query(sql: &Arc<str>) -> Query {
-    sqlx::query(AssertSqlSafe(sql.clone()))
-}
-
 impl Postgres {
-    /// Runs an operator's statement and returns its rows.
-    pub(super) async fn fetch_all<T: for<'r> FromRow<'r, PgRow>>(&self, query: Query) -> Result<Vec<T>, StoreError> {
-        let query = query.persistent(self.prepared);
-        let rows = self.people.run(move |connection| Box::pin(query.fetch_all(connection))).await?;
+    fn bound(&self, Query { sql, parameters }: Query) -> Bound {
+        let unbound = sqlx::query(AssertSqlSafe(sql)).persistent(self.prepared);
+        parameters.into_iter().fold(unbound, |query, parameter| match parameter {
+            Parameter::Text(text) => query.bind(text),
+            Parameter::Number(number) => query.bind(number),
+            Parameter::Id(id) => query.bind(id),
+            Parameter::Texts(texts) => query.bind(texts),
+            Parameter::Ids(ids) => query.bind(ids),
+        })
+    }
+
+    async fn fetch<T: for<'r> FromRow<'r, PgRow>>(&self, reader: Reader, query: Bound) -> Result<Vec<T>, StoreError> {
+        let group = match reader {
+            Reader::Attempt => &self.checkpoints,
+            Reader::Maintenance | Reader::Operator => &self.people,
+        };
+        let rows = group.run(move |connection| Box::pin(query.fetch_all(connection))).await?;
         Ok(rows.iter().map(T::from_row).collect::<Result<_, _>>()?)
     }
 
-    /// Runs an operator's statement and returns how many rows it changed.
-    pub(super) async fn execute(&self, query: Query) -> Result<u64, StoreError> {
-        let query = query.persistent(self.prepared);
-        Ok(self.people.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
-    }
-
-    /// Runs a statement that may make messages due. An error wakes the relay too, since the change may have been made.
-    async fn wake_after(&self, query: Query) -> Result<Changed, StoreError> {
-        let changed = self.execute(query).await;
-        self.signal.raise();
-        changed.map(Changed::from_rows)
+    fn scan_query(&self, scan: &Statement, search: &Search, window: u32, limit: u32) -> Bound {
+        let (sql, replacements) = search.statement(scan, |index| format!("($17::text[])[{}]", index + 1));
+        let query = self.bound(query!(sql, window, limit)).bind(search.is_wide());
+        let query = query.bind(search.state_words()).bind(search.ids.start()).bind(search.ids.end());
+        let time_ms = Some(&search.time_ms).filter(|time_ms| **time_ms != Search::ALWAYS);
+        let query = query.bind(time_ms.map(|time_ms| time_ms.start)).bind(search.time_ms.end);
+        let query = query.bind(&search.topics).bind(&search.keys).bind(search.reason_words());
+        let query = query.bind(search.headers_json()).bind(search.needle().map(|needle| needle.text));
+        query.bind(&search.id_end).bind(search.failed).bind(search.not_due).bind(replacements)
     }
 }
 
-pub(super) fn uuids(ids: &[MessageId]) -> Vec<Uuid> {
-    ids.iter().map(|id| id.0).collect()
+/// A row of scan_failures.sql.
+struct FailureRow {
+    scanned: (Uuid, i64, bool),
+    listed: Listed,
+}
+
+impl FromRow<'_, PgRow> for FailureRow {
+    fn from_row(row: &PgRow) -> sqlx::Result<Self> {
+        let text = |column: usize| row.try_get::<Option<Text>, _>(column).map(|text| text.map(String::from));
+        let scanned: (Uuid, i64, bool) = FromRow::from_row(row)?;
+        let summary = MessageSummary {
+            id: scanned.0.to_string(),
+            topic: text(3)?.unwrap_or_default(),
+            state: text(4)?.unwrap_or_default(),
+            attempts: count(row.try_get(5)?),
+            reason: text(6)?,
+            last_error: text(7)?,
+            ..MessageSummary::default()
+        };
+        let last = HistoryEntry {
+            result: text(8)?.unwrap_or_default(),
+            http_status: text(9)?.and_then(|status| status.parse().ok()),
+            request: text(10)?,
+            unanswered: row.try_get::<Option<bool>, _>(11)? == Some(true),
+            ..HistoryEntry::default()
+        };
+        Ok(FailureRow { scanned, listed: Listed { summary, last: Some(last), payload_start: String::new() } })
+    }
 }

@@ -6,7 +6,7 @@ use sqlx::postgres::PgConnection;
 use super::Statements;
 use crate::StoreError;
 use crate::from_row::from_row;
-use crate::table::Names;
+use crate::statement::Names;
 
 from_row! {
     /// A column as the server describes it.

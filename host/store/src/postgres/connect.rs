@@ -39,7 +39,7 @@ pub(crate) struct Postgres {
     pub(crate) listener: Option<Listener>,
     /// Its place in a batched poll, if it is one of many outboxes.
     pub(crate) member: Option<Arc<Member>>,
-    vacuum: Option<Arc<Vacuum>>,
+    pub(super) vacuum: Option<Arc<Vacuum>>,
     pub(crate) refusals: Refusals,
     pub(crate) left: Undeletable,
     pub(crate) unarranged: AtomicU32,
@@ -92,13 +92,6 @@ impl Postgres {
             unarranged: AtomicU32::new(0),
             binary_gate: BinaryGate::default(),
             long_lease: LongLease::default(),
-        }
-    }
-
-    /// Counts updated or deleted messages: their old versions are dead rows.
-    pub(super) fn made_dead(&self, rows: u64) {
-        if let Some(vacuum) = &self.vacuum {
-            vacuum.made_dead(rows);
         }
     }
 }

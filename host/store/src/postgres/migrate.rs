@@ -9,8 +9,8 @@ use super::adopt::{By, Odd};
 use super::driver::connector;
 use super::{Statements, adopt, notices};
 use crate::row::VersionRow;
-use crate::schema::{Migrated, Migration, plan};
-use crate::table::Names;
+use crate::schema::{Migrated, Migration, plan, record};
+use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
 const MIGRATIONS: &[Migration] = &[
@@ -103,12 +103,8 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
     sqlx::raw_sql(AssertSqlSafe(sql.versions.clone())).execute(&mut *transaction).await?;
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
         sqlx::raw_sql(AssertSqlSafe(names.write_into(migration.text))).execute(&mut *transaction).await?;
-        sqlx::query(AssertSqlSafe(sql.record.clone()))
-            .bind(i32::try_from(migration.version).unwrap_or(i32::MAX))
-            .bind(i32::try_from(migration.works_with_after(plan)).unwrap_or(i32::MAX))
-            .persistent(false)
-            .execute(&mut *transaction)
-            .await?;
+        let record = record(&sql.record, migration.version, migration.works_with_after(plan));
+        sqlx::raw_sql(AssertSqlSafe(record)).execute(&mut *transaction).await?;
     }
     sqlx::raw_sql(AssertSqlSafe(names.write_into(REPEATABLE))).execute(&mut *transaction).await?;
     for odd in odd {
@@ -213,8 +209,8 @@ pub(super) async fn applied(connection: &mut PgConnection, names: &Names) -> Res
 
 pub(crate) fn print(table: &TableName) -> String {
     let names = Names::postgres(table);
-    let migrations =
-        crate::schema::print(&names, include_str!("sql/versions.sql"), include_str!("sql/record.sql"), MIGRATIONS);
+    let sql = Statements::new(&names);
+    let migrations = crate::schema::print(&names, &sql.versions, &sql.record, MIGRATIONS);
     format!("{migrations}\n{}", names.write_into(REPEATABLE))
 }
 

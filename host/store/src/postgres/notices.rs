@@ -10,7 +10,7 @@ use super::{Statements, adopt, citus};
 use crate::connector::Driver;
 use crate::doctor::{Finding, Verdict};
 use crate::from_row::from_row;
-use crate::table::Names;
+use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
 /// Logs these conditions. An error of the queries is not logged here: the relay's own statements report it.

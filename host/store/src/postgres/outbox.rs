@@ -11,11 +11,11 @@ use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgRow;
 use uuid::Uuid;
 
-use super::admin::query;
 use super::turns::are_ordered;
 use super::{Postgres, claimed};
 use crate::change::{Change, DELETED, only_deletes};
 use crate::claiming::{Claims, Taken, by_kind, claim};
+use crate::database::{Database, query};
 use crate::effects::{Effects, lease_status, saved};
 use crate::retries::sleepers;
 use crate::row::{DueRow, HeldRow, fence, in_order, milliseconds, of_lanes, statuses};
@@ -117,7 +117,7 @@ impl OutboxRetries for Postgres {
     }
 
     async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
-        self.long_lease.announce(terms.lease, async { self.execute(query(&self.sql.long_lease)).await }).await?;
+        self.long_lease.announce(terms.lease, async { self.execute(query!(self.sql.long_lease)).await }).await?;
         claim(self, lanes, terms).await
     }
 

@@ -26,7 +26,7 @@ use crate::servers::admission::Class;
 use crate::servers::budget::{Budget, Slot};
 use crate::servers::poll::{Member, Poller, Probe};
 use crate::servers::pool::{Borrower, DatabasePool, ServerPool, new_id};
-use crate::table::Names;
+use crate::statement::Names;
 use crate::way::Way;
 use crate::{Migrated, Notify, Pooler, Prepare, Store, StoreError, StoreOptions};
 

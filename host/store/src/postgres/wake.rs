@@ -19,7 +19,7 @@ use super::driver::{PgConnector, listen_connector};
 use super::subscription::Subscription;
 use crate::error::within;
 use crate::row::milliseconds;
-use crate::table::Names;
+use crate::statement::Names;
 use crate::wake::Signal;
 use crate::way::RENEW_RETRY;
 use crate::{Listening, StoreError, StoreOptions};

@@ -18,7 +18,7 @@ use crate::effects::BinaryGate;
 use crate::refusals::Refusals;
 use crate::servers::admission::Class;
 use crate::servers::poll::Member;
-use crate::table::Names;
+use crate::statement::Names;
 use crate::wake::Signal;
 use crate::way::Way;
 use crate::{Notify, OnDelivered, SqliteSynchronous, StoreError, StoreOptions};

@@ -10,7 +10,7 @@ use super::Statements;
 use super::connect::parse;
 use super::migrate::version_of;
 use crate::doctor::{Finding, Verdict, clock, indexes, schema};
-use crate::table::Names;
+use crate::statement::Names;
 use crate::{SqliteSynchronous, StoreError, StoreOptions};
 
 /// The size of the write-ahead log beyond which a reader must be holding it back. Bytes.

@@ -9,8 +9,8 @@ use sqlx::{AssertSqlSafe, ConnectOptions, Connection};
 use super::Statements;
 use super::connect::parse;
 use crate::row::VersionRow;
-use crate::schema::{Migrated, Migration, plan};
-use crate::table::Names;
+use crate::schema::{Migrated, Migration, plan, record};
+use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
 const MIGRATIONS: &[Migration] = &[
@@ -76,11 +76,8 @@ async fn apply(connection: &mut SqliteConnection, options: &StoreOptions) -> Res
     sqlx::raw_sql(AssertSqlSafe(sql.versions.clone())).execute(&mut *transaction).await?;
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
         sqlx::raw_sql(AssertSqlSafe(names.write_into(migration.text))).execute(&mut *transaction).await?;
-        sqlx::query(AssertSqlSafe(sql.record.clone()))
-            .bind(migration.version)
-            .bind(migration.works_with_after(plan))
-            .execute(&mut *transaction)
-            .await?;
+        let record = record(&sql.record, migration.version, migration.works_with_after(plan));
+        sqlx::raw_sql(AssertSqlSafe(record)).execute(&mut *transaction).await?;
     }
     sqlx::raw_sql(AssertSqlSafe(names.write_into(REPEATABLE))).execute(&mut *transaction).await?;
     if plan.from == 0 {
@@ -180,8 +177,8 @@ async fn applied(
 
 pub(crate) fn print(table: &TableName) -> Result<String, StoreError> {
     let names = Names::sqlite(table).map_err(StoreError::Broken)?;
-    let migrations =
-        crate::schema::print(&names, include_str!("sql/versions.sql"), include_str!("sql/record.sql"), MIGRATIONS);
+    let sql = Statements::new(&names);
+    let migrations = crate::schema::print(&names, &sql.versions, &sql.record, MIGRATIONS);
     let index = names.write_into(include_str!("sql/endpoint_index.sql").trim_end());
     Ok(format!("{migrations}\n{}\n{index};\n", names.write_into(REPEATABLE)))
 }

@@ -16,6 +16,7 @@ use super::Sqlite;
 use super::turns::{FAILURES_MAX, arrange_keys, lanes_json};
 use crate::change::{Change, only_deletes};
 use crate::claiming::{Claims, Taken, by_kind, claim};
+use crate::database::{Database, query};
 use crate::effects::{Effects, lease_status, saved};
 use crate::invalid_topics::{self, without_invalid};
 use crate::key_updates::KeyUpdate;
@@ -110,8 +111,7 @@ impl OutboxRetries for Sqlite {
     }
 
     async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
-        let record = AssertSqlSafe(self.sql.long_lease.clone());
-        self.long_lease.announce(terms.lease, self.change(move || sqlx::query(record))).await?;
+        self.long_lease.announce(terms.lease, async { self.execute(query!(self.sql.long_lease)).await }).await?;
         claim(self, lanes, terms).await
     }
 

@@ -4,7 +4,7 @@ use outboxd_core::TableName;
 
 use crate::mysql::Statements;
 use crate::mysql::literal::{Sql, fill, legible};
-use crate::table::Names;
+use crate::statement::Names;
 
 /// A stored procedure of the outbox.
 pub(super) struct Procedure {

@@ -1,4 +1,4 @@
--- Makes dead letters pending again: ?1 ids in their order, ?2 milliseconds until the first, ?3 from one to the next. A
+-- Makes dead letters pending again: ?1 ids in their order, ?3 milliseconds from one to the next, ?4 until the first. A
 -- past expiry is removed: otherwise the message would die again at once.
 update {table} force index (primary)
 set state = 'pending',
@@ -7,6 +7,6 @@ set state = 'pending',
     lease_id = null,
     dead_at = null,
     expires_at = if(expires_at <= utc_timestamp(6), null, expires_at),
-    available_at = utc_timestamp(6) + interval (?2 + least((field(id, ?1) - 1) * ?3, 3153600000000)) * 1000 microsecond
+    available_at = utc_timestamp(6) + interval (?4 + least((field(id, ?1) - 1) * ?3, 3153600000000)) * 1000 microsecond
 where id in (?1)
     and state = 'dead'

@@ -1,6 +1,6 @@
 -- The facts that decide whether an action applies to a message: ?1 ids.
 select
-    m.id,
+    hex(m.id) as id,
     m.state,
     m.reason,
     m.attempts,

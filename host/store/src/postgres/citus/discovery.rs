@@ -9,7 +9,7 @@ use sqlx::{AssertSqlSafe, Connection as _, Row as _};
 use crate::error::within;
 use crate::from_row::from_row;
 use crate::postgres::connector;
-use crate::table::Names;
+use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
 /// The IDs of a shard of the outbox, and of the shards of its other tables on the same node.

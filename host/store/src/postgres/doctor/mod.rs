@@ -18,7 +18,7 @@ use super::{citus, notices, session};
 use crate::connector::Opened;
 use crate::doctor::{Finding, GRANTS, Verdict, clock, indexes, schema};
 use crate::from_row::from_row;
-use crate::table::Names;
+use crate::statement::Names;
 use crate::{Pooler, SnapshotHolder, StoreError, StoreOptions};
 
 /// The longest time for each step of the examination.

@@ -13,12 +13,12 @@ forgotten as (
         for update of o skip locked
     ))
 )
-insert into {tallies} as t (slot_ms, slot, topic, cause, delivered, failed, waited_ms)
-select p.slot_ms, p.slot, n.topic, n.cause, n.delivered, n.failed, n.waited_ms
+insert into {tallies} as t ({tenant}slot_ms, slot, topic, cause, delivered, failed, waited_ms)
+select {tally_tenant}p.slot_ms, p.slot, n.topic, n.cause, n.delivered, n.failed, n.waited_ms
 from periods as p
 cross join json_to_recordset($3::json) as n (topic text, cause text, delivered bigint, failed bigint, waited_ms bigint)
-order by 1, 3, 4
-on conflict (slot_ms, slot, topic, cause) do update
+order by p.slot_ms, n.topic, n.cause
+on conflict (slot_ms, slot, topic, cause{and_tenant}) do update
 set delivered = t.delivered + excluded.delivered,
     failed = t.failed + excluded.failed,
     waited_ms = greatest(t.waited_ms, excluded.waited_ms)

@@ -1,3 +1,4 @@
--- Deletes completed cancellations: $1 topics, $2 keys of their records.
-delete from {control} as c
-where (c.topic, c.key) in (select * from unnest($1::text[], $2::text[]))
+-- Deletes completed cancellations: $1 topic, $2 their keys.
+delete from {control}
+where topic = $1
+    and key = any ($2::text[])

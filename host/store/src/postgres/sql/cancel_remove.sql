@@ -1,9 +1,9 @@
--- Deletes cancelled messages that are neither in flight nor delivered: $1 topics, $2 ids.
+-- Deletes cancelled messages that are neither in flight nor delivered: $1 ids.
 delete from {table} as m
 where m.id = any (array(
     select l.id
     from {table} as l
-    where l.id = any (array(select r.id from unnest($1::text[], $2::uuid[]) as r (topic, id)))
+    where l.id = any ($1::uuid[])
         and l.state <> 'delivered'
         and (l.state <> 'processing' or l.available_at <= now())
     for update skip locked

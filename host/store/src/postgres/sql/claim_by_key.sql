@@ -5,16 +5,7 @@
 -- The statement is claim.sql, except that a message with a key must have its turn. Due messages without a turn are read
 -- in vain until they are held.
 update only {table} as m
-set state = 'processing',
-    attempts = least(coalesce(m.attempts, 0), 2147483646) + 1,
-    lapses = least(coalesce(m.lapses, 0), 2147483646) + case when m.state = 'processing' then 1 else 0 end,
-    available_at = now() + $3 * interval '1 millisecond',
-    -- All rows share one lease id: random bits for each row would take a tenth of the claim.
-    lease_id = (select gen_random_uuid()),
-    -- The reason tells a person why the message runs again, and the relay that this claim took over a lost lease: an
-    -- update cannot return old values.
-    reason = case when m.state = 'processing' then 'lapsed' else m.reason end,
-    last_error = case when m.state = 'processing' then 'a lease was lost without a result' else m.last_error end
+{lease}
 where m.ctid = any (array(
     select due.place
     from (
@@ -71,33 +62,7 @@ where m.ctid = any (array(
     ) as due
 ))
 returning
-    m.id,
-    m.topic,
-    m.key,
-    -- The payload is returned uncast, since the producer's bytes must survive whatever the column's type. Up to 2000
-    -- stored bytes the payload is small, also unpacked. The length of a larger one is that of the wire form of a
-    -- one-column row, less its 12 bytes of head.
-    case
-        when pg_column_size(m.payload) <= 2000 or octet_length(record_send(row(m.payload))) - 12 <= $4 then m.payload
-        -- A binary payload is stored encoded, in at most twice its size.
-        when strpos(m.headers::text, 'outboxd-content-type') > 0 and (octet_length(record_send(row(m.payload))) - 24) / 2 <= $4
-            then m.payload
-    end as payload,
-    case when pg_column_size(m.payload) > 2000 then octet_length(record_send(row(m.payload)))::bigint - 12 end as payload_bytes,
-    case
-        when pg_column_size(m.headers) > 2000 and octet_length(m.headers::text) > greatest($4, {headers_bytes_max}) then null
-        else coalesce(m.headers, '{}')
-    end as headers,
-    m.created_at::timestamptz as created_at,
-    m.lease_id,
-    m.attempts::bigint as attempts,
-    m.lapses::bigint as lapses,
-    m.reason is not distinct from 'lapsed' as lapsed,
-    coalesce(m.expires_at <= now(), false) as expired,
-    {is_first_attempt} as is_first,
-    case when m.reason is not null then (m.history -> -1)::text end as last_entry,
-    m.expires_at::timestamptz as expires_at,
-    now() as now,
+    {claimed},
     -- The index of failing keys answers this; it is mostly empty.
     coalesce((select k.failures from {keys} as k where k.topic = m.topic and k.key = m.key and k.failures > 0), 0)::bigint
         as key_failures

@@ -16,7 +16,7 @@ locked as materialized (
     select k.*, o.ids
     from (select * from of_key order by of_key.topic, of_key.key) as o
     cross join lateral (
-        select l.topic, l.key, l.turns, l.free_at
+        select {l.tenant}l.topic, l.key, l.turns, l.free_at
         from {keys} as l
         where l.topic = o.topic
             and l.key = o.key
@@ -24,14 +24,14 @@ locked as materialized (
         for no key update of l
     ) as k
 )
-insert into {keys} as k (topic, key, turns, free_at)
+insert into {keys} as k ({tenant}topic, key, turns, free_at)
 select
-    l.topic,
+    {l.tenant}l.topic,
     l.key,
     array(select o.id from unnest(l.turns) as o (id) where o.id <> all (l.ids)),
     greatest(l.free_at, now())
 from locked as l
-on conflict (topic, key) do update
+on conflict (topic, key{and_tenant}) do update
 set head = null,
     turns = excluded.turns,
     free_at = excluded.free_at

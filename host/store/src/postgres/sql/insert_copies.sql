@@ -1,7 +1,7 @@
 -- Copies messages for a replay: $1 the copies as JSON. Each original is looked up by itself, whatever the planner expects.
-insert into {table} (id, topic, key, payload, headers, available_at, created_at, expires_at)
+insert into {table} ({tenant_and_seq}id, topic, key, payload, headers, available_at, created_at, expires_at)
 select
-    (n.copy ->> 'id')::uuid,
+    {replayed_tenant_and_seq}(n.copy ->> 'id')::uuid,
     n.copy ->> 'topic',
     coalesce(n.copy ->> 'key', o.key),
     o.payload,
@@ -11,7 +11,7 @@ select
     case when o.expires_at > now() then o.expires_at end
 from jsonb_array_elements($1::text::jsonb) with ordinality as n (copy, place)
 cross join lateral (
-    select m.key, m.payload, m.headers, m.created_at, m.expires_at
+    select {m.tenant}m.key, m.payload, m.headers, m.created_at, m.expires_at
     from {table} as m
     where m.id = (n.copy ->> 'original')::uuid
     limit 1

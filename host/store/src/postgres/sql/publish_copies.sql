@@ -3,7 +3,7 @@
 -- A copy is skipped if an earlier one with its dedup key still waits. One that has ended, expired or been cancelled gives
 -- the key up.
 with originals as materialized (
-    select m.id, m.lease_id, m.key, m.payload, m.headers, m.dedup_key, m.created_at, m.expires_at, m.tableoid as table_oid
+    select {m.tenant}m.id, m.lease_id, m.key, m.payload, m.headers, m.dedup_key, m.created_at, m.expires_at, m.tableoid as table_oid
     from {table} as m
     where m.id = any ($1::uuid[])
         and m.state || '' = 'processing'
@@ -22,7 +22,7 @@ copies as materialized (
             select a.atttypmod not between 0 and 35
             from pg_catalog.pg_attribute as a
             where a.attrelid = o.table_oid and a.attname = 'dedup_key'
-        ) then left(encode(sha256(convert_to(n.topic || chr(10) || n.dedup_scope || o.dedup_key, getdatabaseencoding())), 'hex'), 32)
+        ) then left(encode(sha256(convert_to(n.topic || chr(10) || n.dedup_scope || {original_dedup_key}, getdatabaseencoding())), 'hex'), 32)
         end as dedup_key
     from unnest($1::uuid[], $2::uuid[], $3::text[], $4::text[], $5::text[], $6::text[])
         with ordinality as n (id, lease_id, topic, key, headers, dedup_scope, place)
@@ -46,9 +46,9 @@ freed as (
     where m.id = any (array(select earlier.id from earlier where earlier.has_ended))
     returning m.id
 )
-insert into {table} (id, topic, key, payload, headers, dedup_key, available_at, created_at, expires_at)
+insert into {table} ({tenant_and_seq}id, topic, key, payload, headers, dedup_key, available_at, created_at, expires_at)
 select
-    {new_id}(), c.topic, coalesce(c.key, o.key), o.payload, coalesce(o.headers, '{}') || c.headers::jsonb, c.dedup_key,
+    {copy_tenant_and_seq}{new_id}(), c.topic, coalesce(c.key, o.key), o.payload, coalesce(o.headers, '{}') || c.headers::jsonb, c.dedup_key,
     now(), o.created_at, o.expires_at
 from copies as c
 join originals as o on o.id = c.id

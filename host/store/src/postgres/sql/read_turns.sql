@@ -10,11 +10,11 @@ with lane as materialized (
 ),
 due as materialized (
     select
-        lane.number, k.place, k.version, o.topic, o.key, k.head, k.turns, k.free_at, k.failures, o.id, o.seq, o.state,
+        {o.tenant}lane.number, k.place, k.version, o.topic, o.key, k.head, k.turns, k.free_at, k.failures, o.id, o.seq, o.state,
         o.is_first
     from lane
     cross join lateral (
-        select d.id, d.topic, d.key, d.seq, d.state, {is_first_attempt} as is_first
+        select {d.tenant}d.id, d.topic, d.key, d.seq, d.state, {is_first_attempt} as is_first
         from {table} as d
         where d.topic = lane.topic
             and d.state in ('pending', 'processing')
@@ -35,8 +35,8 @@ due as materialized (
 ),
 -- The keys are added in one order: otherwise two relays that add the same keys could wait for each other in a circle.
 added as (
-    insert into {keys} (topic, key)
-    select distinct due.topic, due.key from due where due.place is null order by due.topic, due.key
+    insert into {keys} ({tenant}topic, key)
+    select distinct {due.tenant}due.topic, due.key from due where due.place is null order by due.topic, due.key
     on conflict do nothing
 ),
 asked as materialized (

@@ -1,4 +1,4 @@
 -- What a replay needs beyond a listing: $1 ids.
-select m.id, m.seq, coalesce(m.headers::text, '{}') as headers, (m.expires_at <= now()) is true as is_expired
+select m.id::text, m.seq, coalesce(m.headers::text, '{}') as headers, (m.expires_at <= now()) is true as is_expired
 from {table} as m
 where m.id = any ($1::uuid[])

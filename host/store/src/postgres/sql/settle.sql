@@ -67,7 +67,7 @@ locked as materialized (
     select k.*, o.ids, o.ended, o.rest_ms, o.rest_cause, o.failed, o.in_order
     from (select * from of_key order by of_key.topic, of_key.key) as o
     cross join lateral (
-        select l.topic, l.key, l.head, l.turns, l.free_at, l.cause, l.failures
+        select {l.tenant}l.topic, l.key, l.head, l.turns, l.free_at, l.cause, l.failures
         from {keys} as l
         where l.topic = o.topic
             and l.key = o.key
@@ -75,50 +75,11 @@ locked as materialized (
         for no key update of l
     ) as k
 ),
--- The next message of an ordered key gets its turn here, as write_turns.sql would give it: that saves a second write of
--- the key.
-chosen as materialized (
-    select
-        l.topic,
-        l.key,
-        (
-            select m.id
-            from {table} as m
-            where m.topic = l.topic
-                and m.key = l.key
-                and m.state in ('pending', 'held')
-            order by m.seq, m.id
-            limit 1
-        ) as first
-    from locked as l
-    where l.head = any (l.in_order)
-        and l.turns = '{}'
-        and l.rest_ms = 0
-        and l.free_at <= now()
-),
--- The chosen message may have ended meanwhile, so its state is checked again under the lock. If another session has it
--- locked, write_turns.sql gives the turn later.
-next as materialized (
-    select m.id, m.state
-    from {table} as m
-    where m.id = any (array(select chosen.first from chosen where chosen.first is not null))
-        and m.state in ('pending', 'held')
-    for update skip locked
-),
-turn as materialized (
-    select c.topic, c.key, c.first
-    from chosen as c
-    join next as n on n.id = c.first
-),
-let_go as (
-    update {table} as m
-    set state = 'pending'
-    where m.id = any (array(select next.id from next where next.state = 'held'))
-),
+{pass_slot},
 noted as (
-    insert into {keys} as k (topic, key, head, turns, free_at, cause, failures)
+    insert into {keys} as k ({tenant}topic, key, head, turns, free_at, cause, failures)
     select
-        l.topic,
+        {l.tenant}l.topic,
         l.key,
         case when l.head = any (l.ended) or l.turns && l.ended then t.first else l.head end,
         case
@@ -141,7 +102,7 @@ noted as (
         case when l.failed > 0 then greatest(l.failures, l.failed) else coalesce(l.failed, l.failures) end
     from locked as l
     left join turn as t on t.topic = l.topic and t.key = l.key
-    on conflict (topic, key) do update
+    on conflict (topic, key{and_tenant}) do update
     set head = excluded.head,
         turns = excluded.turns,
         free_at = excluded.free_at,

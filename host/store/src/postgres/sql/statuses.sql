@@ -1,6 +1,6 @@
 -- The facts that decide whether an action applies to a message: $1 ids.
 select
-    m.id,
+    m.id::text,
     coalesce(m.state::text, '') as state,
     m.reason,
     coalesce(m.attempts, 0)::bigint as attempts,

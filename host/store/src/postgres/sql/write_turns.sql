@@ -11,10 +11,10 @@ with decided as materialized (
     )
 ),
 locked as materialized (
-    select k.place, k.topic, k.key, d.head, d.turns, d.given, d.held, d.is_over
+    select {k.tenant}k.place, k.topic, k.key, d.head, d.turns, d.given, d.held, d.is_over
     from decided as d
     cross join lateral (
-        select l.ctid as place, l.topic, l.key
+        select {l.tenant}l.ctid as place, l.topic, l.key
         from {keys} as l
         where l.ctid = d.place::tid
             and l.xmin::text = d.version
@@ -53,16 +53,16 @@ held as (
     where m.id = any (array(select b.id from behind as b))
 ),
 noted as (
-    insert into {keys} as k (topic, key, head, turns, holds)
+    insert into {keys} as k ({tenant}topic, key, head, turns, holds)
     select
-        l.topic,
+        {l.tenant}l.topic,
         l.key,
         case when l.given <@ array(select g.id from given as g) then l.head end,
         array(select t.id from unnest(l.turns) as t (id) where t.id <> all (l.given) or t.id in (select g.id from given as g)),
         least(cardinality(l.held), 1)
     from locked as l
     where not l.is_over
-    on conflict (topic, key) do update
+    on conflict (topic, key{and_tenant}) do update
     set head = excluded.head,
         turns = excluded.turns,
         -- Relays of earlier versions read holds: it tells them that the key may have messages which they have not seen.

@@ -1,6 +1,6 @@
 -- Adds the missing keys of due messages: ?1 lanes as JSON, ?2 due messages to look at per lane, ?3 whether only first
 -- attempts count as due.
-with clock (now) as materialized (select cast(round(unixepoch('now', 'subsec') * 1000) as integer))
+with clock (now) as materialized (select {now})
 insert into {keys} (topic, key, free_at)
 select distinct o.topic, o.key, (select now from clock)
 from json_each(?1) as lane,

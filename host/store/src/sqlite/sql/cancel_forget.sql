@@ -1,3 +1,4 @@
--- Deletes completed cancellations: ?1 cancellations as JSON.
+-- Deletes completed cancellations: ?1 topic, ?2 their keys.
 delete from {control}
-where (topic, key) in (select value ->> 'topic', value ->> 'key' from json_each(?1))
+where topic = ?1
+    and key in (select value from json_each(?2))

@@ -1,5 +1,5 @@
--- Deletes cancelled messages that are neither in flight nor delivered: ?1 cancellations as JSON.
+-- Deletes cancelled messages that are neither in flight nor delivered: ?1 ids.
 delete from {table}
-where id in (select value ->> 'id' from json_each(?1))
+where id in (select value from json_each(?1))
     and state <> 'delivered'
-    and (state <> 'processing' or available_at <= cast(round(unixepoch('now', 'subsec') * 1000) as integer))
+    and (state <> 'processing' or available_at <= {now})

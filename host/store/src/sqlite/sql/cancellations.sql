@@ -5,5 +5,5 @@ from {control} as c
 left join {table} as m on m.id = replace(c.key, ' spared', '')
 where (length(c.key) = 36 or c.key like '% deleted' or c.key like '% spared')
     and (c.key like '% spared' and m.attempts = 0 and m.state in ('pending', 'held')) is not true
-    and (m.state = 'processing' and m.available_at > cast(round(unixepoch('now', 'subsec') * 1000) as integer)) is not true
+    and (m.state = 'processing' and m.available_at > {now}) is not true
 limit ?1

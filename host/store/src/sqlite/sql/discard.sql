@@ -5,7 +5,7 @@ set state = 'dead',
     lease_id = null,
     reason = 'discarded',
     last_error = 'discarded by a person',
-    dead_at = cast(round(unixepoch('now', 'subsec') * 1000) as integer)
+    dead_at = {now}
 where m.id in (
     select l.id
     from {table} as l

@@ -2,7 +2,7 @@
 -- has been due, longest first. A negative number is the time until the topic is due.
 -- The scan jumps from topic to topic in the index: thousands of topics cost as many probes, and millions of rows cost
 -- nothing.
-with recursive clock (now) as materialized (select cast(round(unixepoch('now', 'subsec') * 1000) as integer)),
+with recursive clock (now) as materialized (select {now}),
 topics (topic) as (
     select min(o.topic)
     from {table} as o

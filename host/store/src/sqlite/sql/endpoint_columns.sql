@@ -14,4 +14,4 @@ cast(failing_since as integer) as failing_since_ms,
 cast(previous_secret_expires_at as integer) as previous_secret_expires_at_ms,
 cast(created_at as integer) as created_at_ms,
 cast(updated_at as integer) as updated_at_ms,
-cast(round(unixepoch('now', 'subsec') * 1000) as integer) as now_ms
+{now} as now_ms

@@ -2,10 +2,10 @@
 -- then finds it disabled.
 update {endpoints}
 set state = 'disabled',
-    disabled_at = cast(round(unixepoch('now', 'subsec') * 1000) as integer),
+    disabled_at = {now},
     disabled_reason = ?3,
     revision = revision + 1,
-    updated_at = cast(round(unixepoch('now', 'subsec') * 1000) as integer)
+    updated_at = {now}
 where id = ?1
     and revision = coalesce(?2, revision)
     and state = 'enabled'

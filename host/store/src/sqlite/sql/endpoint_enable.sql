@@ -6,6 +6,6 @@ set state = 'enabled',
     failing_since = null,
     last_error = null,
     revision = revision + 1,
-    updated_at = cast(round(unixepoch('now', 'subsec') * 1000) as integer)
+    updated_at = {now}
 where id = ?1
     and state = 'disabled'

@@ -1,8 +1,8 @@
 -- Replaces the secret unless it is the current one: ?1 ID, ?2 secret, ?3 grace period in milliseconds.
 update {endpoints}
 set previous_secret = secret,
-    previous_secret_expires_at = cast(round(unixepoch('now', 'subsec') * 1000) as integer) + ?3,
+    previous_secret_expires_at = {now} + ?3,
     secret = ?2,
-    updated_at = cast(round(unixepoch('now', 'subsec') * 1000) as integer)
+    updated_at = {now}
 where id = ?1
     and secret <> ?2

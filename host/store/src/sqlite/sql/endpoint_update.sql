@@ -6,5 +6,5 @@ set failing_since = case when url <> ?2 and state = 'enabled' then null else fai
     url = coalesce(?2, url),
     topics = coalesce(?3, topics),
     headers = coalesce(?4, headers),
-    updated_at = cast(round(unixepoch('now', 'subsec') * 1000) as integer)
+    updated_at = {now}
 where id = ?1

@@ -12,5 +12,5 @@ where id in (
         and m.state = 'processing'
         and e.dedup_key = (n.value ->> 'dedup_scope') || m.dedup_key
         and e.topic = n.value ->> 'topic'
-        and (e.state in ('delivered', 'dead') or e.expires_at <= cast(round(unixepoch('now', 'subsec') * 1000) as integer))
+        and (e.state in ('delivered', 'dead') or e.expires_at <= {now})
 )

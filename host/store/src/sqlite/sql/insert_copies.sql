@@ -1,5 +1,5 @@
 -- Copies messages for a replay: ?1 the copies as JSON.
-with clock (now) as materialized (select cast(round(unixepoch('now', 'subsec') * 1000) as integer))
+with clock (now) as materialized (select {now})
 insert into {table} (id, topic, key, payload, headers, available_at, created_at, expires_at)
 select
     n.value ->> 'id',

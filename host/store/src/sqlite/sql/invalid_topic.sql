@@ -2,7 +2,7 @@
 update {table}
 set state = 'dead',
     lease_id = null,
-    dead_at = cast(round(unixepoch('now', 'subsec') * 1000) as integer),
+    dead_at = {now},
     last_error = ?2
 where id in (
     select id

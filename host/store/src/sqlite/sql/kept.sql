@@ -1,6 +1,6 @@
 -- The age of the oldest delivered message in milliseconds, and the average stored bytes of the latest ones' content.
 select
-    cast(round(unixepoch('now', 'subsec') * 1000) as integer)
+    {now}
         - (select cast(min(m.delivered_at) as integer) from {table} as m where m.state = 'delivered'),
     cast(avg(latest.bytes) as integer)
 from (

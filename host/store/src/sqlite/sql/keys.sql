@@ -1,6 +1,6 @@
 -- The keys of topics that are ordered or limited by key, each with the message at its head, longest wait first: ?1
 -- topic, ?2 state (null: any), ?3 most keys, ?4 most waiting messages to count per key.
-with clock (now) as materialized (select cast(round(unixepoch('now', 'subsec') * 1000) as integer))
+with clock (now) as materialized (select {now})
 select topic, key, state, head, since_ms, reason, error, due_in_ms,
     (
         select count(*)

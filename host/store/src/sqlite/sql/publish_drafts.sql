@@ -5,7 +5,7 @@ select
     n.value ->> 'key',
     n.value ->> 'payload',
     n.value -> 'headers',
-    cast(round(unixepoch('now', 'subsec') * 1000) as integer) + (n.value ->> 'delay_ms')
+    {now} + (n.value ->> 'delay_ms')
 from json_each(?1) as n
 cross join {table} as m
 where m.id = n.value ->> 'id'

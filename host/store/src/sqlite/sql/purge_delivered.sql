@@ -4,7 +4,7 @@ where m.id in (
     select o.id
     from {table} as o
     where o.state = 'delivered'
-        and o.delivered_at <= cast(round(unixepoch('now', 'subsec') * 1000) as integer) - ?1
+        and o.delivered_at <= {now} - ?1
     order by o.delivered_at, o.id
     limit ?2
     offset ?3

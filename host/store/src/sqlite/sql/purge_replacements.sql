@@ -3,7 +3,7 @@ delete from {replacements}
 where (topic, replace_key) in (
     select r.topic, r.replace_key
     from {replacements} as r
-    where r.due_at < cast(round(unixepoch('now', 'subsec') * 1000) as integer) - ?1
+    where r.due_at < {now} - ?1
         and not exists (select 1 from {table} as m where m.id in (r.message_id, r.spared_id) and m.state <> 'delivered')
     limit ?2
 )

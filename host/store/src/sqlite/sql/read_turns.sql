@@ -2,7 +2,7 @@
 -- lanes as JSON, ?2 due messages to look at per lane, ?3 free keys per lane, ?4 whether to read keys whose turn a
 -- message has, ?5 held messages per key. The keys whose turn the messages ?6 have (ids as JSON) are read too.
 -- If ?7 is set, only first attempts count as due.
-with clock (now) as materialized (select cast(round(unixepoch('now', 'subsec') * 1000) as integer)),
+with clock (now) as materialized (select {now}),
 due (lane, place, id) as materialized (
     select lane.key, k.rowid, o.id
     from json_each(?1) as lane,

@@ -1,7 +1,7 @@
--- Records that migration ?1 has run; binaries of schema version ?2 still work.
+-- Records that migration {version} has run; binaries of schema version {works_with} still work.
 -- Features that were enabled stay so.
 insert into {versions} (version, works_with)
-select ?1, max(?2, coalesce(max(works_with), 0))
+select {version}, max({works_with}, coalesce(max(works_with), 0))
 from {versions}
-where version < ?1
+where version < {version}
 on conflict (version) do nothing

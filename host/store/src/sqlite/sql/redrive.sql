@@ -1,6 +1,6 @@
 -- Makes dead letters pending again, oldest death first: ?1 ids as JSON, ?2 most messages, ?3 milliseconds from one to
 -- the next, ?4 milliseconds until the first. An expiry that has passed is removed, or the message would die again at once.
-with clock (now) as materialized (select cast(round(unixepoch('now', 'subsec') * 1000) as integer)),
+with clock (now) as materialized (select {now}),
 chosen as materialized (
     select d.id, row_number() over (order by d.dead_at, d.id) - 1 as place
     from {table} as d

@@ -1,6 +1,6 @@
 -- Makes finished messages pending again: ?1 the messages as JSON. An expiry that has passed is removed, or the message
 -- would die at once.
-with clock (now) as materialized (select cast(round(unixepoch('now', 'subsec') * 1000) as integer)),
+with clock (now) as materialized (select {now}),
 chosen as materialized (
     select f.id, n.value ->> 'frees_dedup_key' as frees_dedup_key, n.value ->> 'after_ms' as after_ms
     from json_each(?1) as n

@@ -1,6 +1,6 @@
 -- Makes pending messages due now: ?1 ids as JSON, ?2 most messages. An overdue message keeps its place.
 update {table} as m
-set available_at = min(m.available_at, cast(round(unixepoch('now', 'subsec') * 1000) as integer))
+set available_at = min(m.available_at, {now})
 where m.id in (
     select p.id
     from {table} as p

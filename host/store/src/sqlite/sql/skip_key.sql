@@ -1,7 +1,7 @@
 -- Lets the next message of key ?2 of topic ?1 go on if the one at its head is dead or deleted.
 update {keys} as k
 set head = null,
-    free_at = max(k.free_at, cast(round(unixepoch('now', 'subsec') * 1000) as integer))
+    free_at = max(k.free_at, {now})
 where k.topic = ?1
     and k.key = ?2
     and k.head is not null

@@ -1,6 +1,6 @@
 -- A page of a topic's pending messages that have failed and are not due yet: ?1 topic, ?2 due time in microseconds and
 -- ?3 id after which it starts, ?4 most milliseconds until they are due, ?5 most messages.
-with clock (now) as materialized (select cast(round(unixepoch('now', 'subsec') * 1000) as integer))
+with clock (now) as materialized (select {now})
 select
     o.id,
     cast(o.available_at * 1000 as integer) as due_us,

@@ -1,5 +1,5 @@
 -- The topics with due messages that wait only for the spacing of their key's calls, and for how many milliseconds.
-with clock (now) as materialized (select cast(round(unixepoch('now', 'subsec') * 1000) as integer))
+with clock (now) as materialized (select {now})
 select
     k.topic,
     min(k.free_at) - (select now from clock) as wait_ms

@@ -2,7 +2,7 @@
 -- of the table, by the million: the latest 20,000 are counted, and if there are more, a fixed sample of as many rowids
 -- stands for all. The sample is not evenly spaced, since topics may come in turns. The last error is the one that was
 -- written last, by the times in the history.
-with recursive clock (now) as materialized (select cast(round(unixepoch('now', 'subsec') * 1000) as integer)),
+with recursive clock (now) as materialized (select {now}),
 latest (topic, delivered) as materialized (
     select d.topic, count(*)
     from (select m.topic from {table} as m where m.state = 'delivered' order by m.delivered_at desc limit 20000) as d

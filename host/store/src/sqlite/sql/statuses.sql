@@ -1,5 +1,5 @@
 -- The facts that decide whether an action applies to a message: ?1 ids as JSON.
-with clock (now) as materialized (select cast(round(unixepoch('now', 'subsec') * 1000) as integer))
+with clock (now) as materialized (select {now})
 select
     m.id,
     m.state,

@@ -2,10 +2,10 @@
 -- key's turn, or may be getting it just now: its death would block the key.
 update {table} as m
 set state = 'dead',
-    dead_at = cast(round(unixepoch('now', 'subsec') * 1000) as integer)
+    dead_at = {now}
 where m.id in (select value from json_each(?1))
     and m.state = 'pending'
     and m.attempts = 0
     and m.reason is not null
-    and (m.key is null or m.available_at > cast(round(unixepoch('now', 'subsec') * 1000) as integer) + 1000)
+    and (m.key is null or m.available_at > {now} + 1000)
     and not exists (select 1 from {keys} as k where k.topic = m.topic and k.key = m.key and k.head = m.id)

@@ -1,6 +1,6 @@
 -- For each topic, the age in milliseconds of its oldest unfinished message that has failed, and of its oldest held one.
 -- The last entry of the history says how long the message had been failing by then, unless a redrive or a replay followed.
-with clock (now) as materialized (select cast(round(unixepoch('now', 'subsec') * 1000) as integer))
+with clock (now) as materialized (select {now})
 select
     m.topic,
     (select now from clock)

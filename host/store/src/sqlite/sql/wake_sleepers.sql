@@ -1,6 +1,6 @@
 -- Makes pending messages due now, unless they have moved: ?1 their due times in microseconds by id, as JSON.
 update {table} as m
-set available_at = cast(round(unixepoch('now', 'subsec') * 1000) as integer)
+set available_at = {now}
 where m.rowid in (
     select o.rowid
     from json_each(?1) as asked

@@ -1,0 +1,159 @@
+//! Implements [`OutboxAdmin`].
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use outboxd_core::MessageId;
+
+use super::{Database, Reader, query};
+use crate::admin::PAYLOAD_SHOWN_BYTES_MAX;
+use crate::admin::purge::past_refused;
+use crate::row::{DetailRow, SpacedRow};
+use crate::text::Text;
+use crate::{
+    Changed, EndpointCounts, Finished, KEY_DEPTH_MAX, Kept, KeyFilter, KeyState, KeySummary, KeyWait, Listening,
+    MessageDetail, MessageFilter, MessageSummary, Operation, OutboxAdmin, OutboxReplay, Schema, Selection,
+    SnapshotHolder, SpacedTopic, StoreError, TopicStats, TopicWaits,
+};
+
+#[async_trait]
+impl<D: Database> OutboxAdmin for D {
+    async fn list(
+        &self,
+        filter: &MessageFilter,
+        after: Option<MessageId>,
+        limit: u32,
+    ) -> Result<Vec<MessageSummary>, StoreError> {
+        self.list_rows(filter, after, limit).await.map(converted)
+    }
+
+    async fn show(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
+        detail(self, id, PAYLOAD_SHOWN_BYTES_MAX).await
+    }
+
+    async fn stats(&self) -> Result<Vec<TopicStats>, StoreError> {
+        self.stats_rows().await.map(converted)
+    }
+
+    async fn waits(&self) -> Result<Vec<TopicWaits>, StoreError> {
+        self.rows(query!(self.sql().waits)).await.map(TopicWaits::from_rows)
+    }
+
+    async fn key_wait(&self, topic: &str, key: &str) -> Result<KeyWait, StoreError> {
+        self.rows(query!(self.sql().key_wait, topic, key)).await.map(KeyWait::from_rows)
+    }
+
+    async fn endpoint_counts(&self, within: Duration) -> Result<EndpointCounts, StoreError> {
+        self.rows(query!(self.sql().endpoint_counts, within)).await.map(EndpointCounts::from_rows)
+    }
+
+    async fn redrive(
+        &self,
+        selection: &Selection,
+        limit: u32,
+        first_after: Duration,
+        spacing: Duration,
+    ) -> Result<u64, StoreError> {
+        let (ids, _) = selection.resolve(self, Operation::Redrive).await?;
+        let ids = self.choose(ids, Operation::Redrive, limit).await?;
+        self.waking(self.change_messages(query!(self.sql().redrive, &ids[..], limit, spacing, first_after)).await)
+    }
+
+    async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
+        let (ids, states) = selection.resolve(self, Operation::Discard).await?;
+        self.waking(self.discard_ids(&ids, &states, limit).await).inspect(|count| self.made_dead(*count))
+    }
+
+    async fn retry_now(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError> {
+        let (ids, _) = selection.resolve(self, Operation::RetryNow).await?;
+        let ids = self.choose(ids, Operation::RetryNow, limit).await?;
+        self.waking(self.change_messages(query!(self.sql().retry_now, &ids[..], limit)).await)
+    }
+
+    async fn purge(&self, state: Finished, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
+        let (undeletable, refusals) = self.undeletable();
+        let purge = |limit, skip| self.purge_batch(state, older_than, limit, skip);
+        past_refused(state, limit, undeletable, refusals, purge).await.inspect(|count| self.made_dead(*count))
+    }
+
+    fn replays(&self) -> Result<&dyn OutboxReplay, StoreError> {
+        Ok(self)
+    }
+
+    async fn kept(&self) -> Result<Option<Kept>, StoreError> {
+        self.rows(query!(self.sql().kept)).await.map(Kept::from_rows)
+    }
+
+    async fn pause(&self, topic: &str) -> Result<Changed, StoreError> {
+        self.check_topic(topic)?;
+        self.execute(query!(self.sql().pause, topic)).await.map(Changed::from_rows)
+    }
+
+    async fn resume(&self, topic: &str) -> Result<Changed, StoreError> {
+        self.waking(self.execute(query!(self.sql().resume, topic)).await).map(Changed::from_rows)
+    }
+
+    async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, StoreError> {
+        let (topic, state) = (filter.topic.as_deref(), filter.state.map(KeyState::as_str));
+        self.key_rows(query!(self.sql().keys, topic, state, limit, KEY_DEPTH_MAX as i64)).await.map(converted)
+    }
+
+    async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
+        self.waking(self.execute(query!(self.sql().skip_key, topic, key)).await).map(Changed::from_rows)
+    }
+
+    async fn resume_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
+        self.waking(self.execute(query!(self.sql().resume_key, topic, key)).await).map(Changed::from_rows)
+    }
+
+    async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError> {
+        self.rows_for::<SpacedRow>(Reader::Maintenance, query!(self.sql().spaced)).await.map(converted)
+    }
+
+    async fn ordered_topics(&self) -> Result<Vec<String>, StoreError> {
+        let topics: Vec<(Text,)> = self.rows_for(Reader::Maintenance, query!(self.sql().ordered_topics)).await?;
+        Ok(topics.into_iter().map(|(topic,)| topic.0).collect())
+    }
+
+    async fn unorder(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
+        self.release_held(topic, limit).await
+    }
+
+    async fn complete_cancellations(&self, limit: u32) -> Result<u64, StoreError> {
+        crate::cancellations::complete(self, limit).await
+    }
+
+    async fn purge_replacements(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
+        self.purge_replace_keys(older_than, limit).await
+    }
+
+    async fn schema(&self) -> Result<Schema, StoreError> {
+        Ok(Schema::of(self.rows_for(Reader::Maintenance, query!(self.sql().applied)).await?.pop()))
+    }
+
+    async fn ping(&self) -> Result<(), StoreError> {
+        self.execute(query!(self.sql().ping)).await.map(drop)
+    }
+
+    async fn oldest_snapshot(&self) -> Result<Option<SnapshotHolder>, StoreError> {
+        self.snapshot_holder().await
+    }
+
+    fn listening(&self) -> Listening {
+        self.listener_state()
+    }
+}
+
+/// Loads a message, without its payload if that has more than `bytes_max`.
+pub(super) async fn detail(
+    database: &impl Database,
+    id: MessageId,
+    bytes_max: i64,
+) -> Result<Option<MessageDetail>, StoreError> {
+    let mut rows: Vec<DetailRow> = database.rows(query!(database.sql().show, id, bytes_max)).await?;
+    Ok(rows.pop().map(|row| row.detail(bytes_max.unsigned_abs())))
+}
+
+pub(super) fn converted<R, T: From<R>>(rows: Vec<R>) -> Vec<T> {
+    rows.into_iter().map(T::from).collect()
+}

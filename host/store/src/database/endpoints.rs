@@ -1,0 +1,152 @@
+//! Implements [`OutboxEndpoints`].
+
+use async_trait::async_trait;
+use outboxd_core::{Draft, MessageId, endpoint_rules as rules};
+use serde_json::json;
+use uuid::Uuid;
+
+use super::admin::converted;
+use super::{Database, Query, Reader, query};
+use crate::endpoints::rows::{CopyRow, EndpointRow};
+use crate::endpoints::stored_text;
+use crate::{
+    Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointTarget, NewEndpoint, OutboxAdmin,
+    OutboxEndpoints, StoreError,
+};
+
+#[async_trait]
+impl<D: Database> OutboxEndpoints for D {
+    async fn endpoints_of(&self, tenants: &[String]) -> Result<Vec<Endpoint>, StoreError> {
+        let rows = self.rows_for::<EndpointRow>(Reader::Attempt, query!(self.sql().endpoint_of_tenants, list(tenants)));
+        let mut endpoints: Vec<Endpoint> = converted(rows.await?);
+        // An `order by` would tempt a plan that was made for an empty table to scan the primary key.
+        endpoints.sort_by(|a, b| a.id.cmp(&b.id));
+        Ok(endpoints)
+    }
+
+    async fn endpoint_targets(&self, ids: &[String]) -> Result<Vec<EndpointTarget>, StoreError> {
+        let rows = self.rows_for::<EndpointRow>(Reader::Attempt, query!(self.sql().endpoint_targets, list(ids)));
+        let mut targets: Vec<EndpointTarget> = converted(rows.await?);
+        // MySQL ignores trailing spaces.
+        targets.retain(|target| ids.contains(&target.endpoint.id));
+        targets.sort_by(|a, b| a.endpoint.id.cmp(&b.endpoint.id));
+        Ok(targets)
+    }
+
+    async fn record_endpoint_failure(&self, id: &str, revision: i64, error: &str) -> Result<(), StoreError> {
+        self.execute(query!(self.sql().endpoint_health, text(id), revision, text(&stored_text(error)))).await.map(drop)
+    }
+
+    async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), StoreError> {
+        self.execute(query!(self.sql().endpoint_health, text(id), revision, None::<&str>)).await.map(drop)
+    }
+
+    async fn disable_failing_endpoint(
+        &self,
+        id: &str,
+        revision: i64,
+        reason: &str,
+        notification: &Draft,
+    ) -> Result<bool, StoreError> {
+        let disable = query!(self.sql().endpoint_disable, text(id), revision, text(&stored_text(reason)));
+        self.waking(self.execute_if(disable, publish(self, Uuid::now_v7(), notification)).await)
+    }
+
+    async fn missing_endpoint_grant(&self) -> Result<Option<String>, StoreError> {
+        self.endpoint_grant().await
+    }
+
+    async fn list_endpoints(
+        &self,
+        filter: &EndpointFilter,
+        after: Option<&str>,
+        limit: u32,
+    ) -> Result<Vec<Endpoint>, StoreError> {
+        let after = after.unwrap_or_default();
+        let Some(tenant) = &filter.tenant else {
+            let page = query!(self.sql().endpoint_list, filter.state.map(|state| state.as_str()), text(after), limit);
+            return self.rows::<EndpointRow>(page).await.map(converted);
+        };
+        let mut endpoints = self.endpoints_of(std::slice::from_ref(tenant)).await?;
+        endpoints.retain(|one| one.id.as_str() > after && filter.state.is_none_or(|state| state == one.state));
+        endpoints.truncate(limit as usize);
+        Ok(endpoints)
+    }
+
+    async fn endpoint(&self, id: &str) -> Result<Option<Endpoint>, StoreError> {
+        let rows: Vec<EndpointRow> = self.rows(query!(self.sql().endpoint_show, text(id))).await?;
+        Ok(rows.into_iter().map(Endpoint::from).find(|endpoint| endpoint.id == id))
+    }
+
+    async fn add_endpoint(&self, new: &NewEndpoint) -> Result<String, StoreError> {
+        new.check()?;
+        if !self.schema().await?.has_endpoints {
+            return Err(StoreError::Refused(rules::NOT_ENABLED.into()));
+        }
+        let id = format!("ep_{}", Uuid::now_v7().simple());
+        let taken: Vec<EndpointRow> = self.rows(query!(self.sql().endpoint_of_tenants, vec![new.tenant.clone()])).await?;
+        let (topics, headers) = (json!(new.topics).to_string(), json!(new.headers).to_string());
+        // Another transaction may take a slot first.
+        for slot in 1..=rules::ENDPOINTS_PER_TENANT_MAX as i64 {
+            if taken.iter().any(|row| row.slot == slot) {
+                continue;
+            }
+            let add = query!(self.sql().endpoint_add, &id, &new.tenant, slot, &new.url, &topics, &headers, &new.secret);
+            if self.execute(add).await? > 0 {
+                return Ok(id);
+            }
+        }
+        Err(StoreError::Refused(rules::TOO_MANY.into()))
+    }
+
+    async fn change_endpoint(&self, id: &str, change: &EndpointChange) -> Result<bool, StoreError> {
+        change.check()?;
+        let sql = self.sql();
+        let write = match change {
+            EndpointChange::Update { url, topics, headers } => {
+                let topics = topics.as_ref().map(|topics| json!(topics).to_string());
+                let headers = headers.as_ref().map(|headers| json!(headers).to_string());
+                query!(sql.endpoint_update, text(id), url.as_deref(), topics.as_deref(), headers.as_deref())
+            }
+            EndpointChange::Rotate { secret, grace } => query!(sql.endpoint_rotate, text(id), secret, *grace),
+            EndpointChange::Disable { reason } => {
+                query!(sql.endpoint_disable, text(id), None::<i64>, text(&stored_text(reason)))
+            }
+            EndpointChange::Enable => query!(sql.endpoint_enable, text(id)),
+            EndpointChange::Delete => query!(sql.endpoint_delete, text(id)),
+        };
+        Ok(self.execute(write).await? > 0 || self.endpoint(id).await?.is_some())
+    }
+
+    async fn send_test_event(&self, id: &str) -> Result<Option<MessageId>, StoreError> {
+        let Some(endpoint) = self.endpoint(id).await? else { return Ok(None) };
+        let message_id = Uuid::now_v7();
+        self.waking(self.execute(publish(self, message_id, &endpoint.test_event()?)).await)?;
+        Ok(Some(MessageId(message_id)))
+    }
+
+    async fn endpoint_deliveries(
+        &self,
+        id: &str,
+        tenant: &str,
+        before: Option<MessageId>,
+        limit: u32,
+    ) -> Result<Vec<EndpointDelivery>, StoreError> {
+        let before = before.map_or(Uuid::max(), |id| id.0).to_string();
+        let page = query!(self.sql().endpoint_deliveries, text(id), before, limit, text(tenant));
+        self.rows::<CopyRow>(page).await.map(converted)
+    }
+}
+
+fn publish(database: &impl Database, id: Uuid, Draft { topic, key, payload, headers, .. }: &Draft) -> Query {
+    query!(database.sql().endpoint_publish, id.to_string(), topic, key.as_deref(), payload, json!(headers).to_string())
+}
+
+/// PostgreSQL rejects a NUL. No ID contains one, or the control character that replaces it.
+fn text(text: &str) -> String {
+    text.replace('\0', "\u{1}")
+}
+
+fn list(texts: &[String]) -> Vec<String> {
+    texts.iter().filter(|text| !text.contains('\0')).cloned().collect()
+}

@@ -1,0 +1,209 @@
+//! Implements the operator's traits once for all databases. Each database has the [`CommonStatements`] with the same
+//! parameters, and says in [`Database`] how to run them.
+
+mod admin;
+mod cancellations;
+mod endpoints;
+mod records;
+mod replay;
+mod schedules;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use outboxd_core::{MessageId, State};
+use sqlx::FromRow;
+use sqlx::mysql::MySqlRow;
+use sqlx::postgres::PgRow;
+use sqlx::sqlite::SqliteRow;
+use uuid::Uuid;
+
+use crate::admin::purge::Undeletable;
+use crate::admin::replay::copies_json;
+use crate::refusals::Refusals;
+use crate::row::{KeyRow, StatsRow, SummaryRow, milliseconds};
+use crate::statement::CommonStatements;
+use crate::{
+    Finished, Listed, Listening, MessageFilter, NewCopy, Operation, Requeue, Scanned, Search, SnapshotHolder,
+    StoreError, Tally,
+};
+
+/// A statement with the values of its parameters.
+pub(crate) struct Query {
+    pub(crate) sql: Arc<str>,
+    pub(crate) parameters: Vec<Parameter>,
+}
+
+/// Makes a [`Query`] of a statement and its parameters.
+macro_rules! query {
+    ($statement:expr $(, $value:expr)* $(,)?) => {
+        $crate::database::Query { sql: $statement.clone(), parameters: vec![$($crate::database::Parameter::from($value)),*] }
+    };
+}
+pub(crate) use query;
+
+/// A list is an array on PostgreSQL, JSON on SQLite, and separated by commas on MySQL.
+#[derive(Clone)]
+pub(crate) enum Parameter {
+    Text(Option<String>),
+    Number(Option<i64>),
+    Id(Option<Uuid>),
+    Texts(Vec<String>),
+    Ids(Vec<Uuid>),
+}
+
+macro_rules! parameters {
+    ($($value:ident: $type:ty => $parameter:expr,)*) => {$(
+        impl From<$type> for Parameter {
+            fn from($value: $type) -> Parameter {
+                $parameter
+            }
+        }
+    )*};
+}
+parameters! {
+    text: &str => Parameter::Text(Some(text.into())),
+    text: &String => Parameter::Text(Some(text.clone())),
+    text: String => Parameter::Text(Some(text)),
+    text: Option<&str> => Parameter::Text(text.map(Into::into)),
+    number: i64 => Parameter::Number(Some(number)),
+    number: u32 => Parameter::Number(Some(number.into())),
+    number: Option<i64> => Parameter::Number(number),
+    time: Duration => Parameter::Number(Some(milliseconds(time))),
+    id: MessageId => Parameter::Id(Some(id.0)),
+    id: Option<MessageId> => Parameter::Id(id.map(|id| id.0)),
+    texts: Vec<String> => Parameter::Texts(texts),
+    ids: &[MessageId] => Parameter::Ids(ids.iter().map(|id| id.0).collect()),
+}
+
+/// A type that the rows of every database can be read as.
+pub(crate) trait AnyRow:
+    for<'r> FromRow<'r, PgRow> + for<'r> FromRow<'r, MySqlRow> + for<'r> FromRow<'r, SqliteRow> + Send + 'static
+{
+}
+
+impl<T> AnyRow for T where
+    T: for<'r> FromRow<'r, PgRow> + for<'r> FromRow<'r, MySqlRow> + for<'r> FromRow<'r, SqliteRow> + Send + 'static
+{
+}
+
+/// Attempts and maintenance use connections that no operator's search can occupy.
+#[derive(Clone, Copy)]
+pub(crate) enum Reader {
+    Attempt,
+    Maintenance,
+    Operator,
+}
+
+/// How one database runs statements, and the operations that differ in more than their SQL.
+#[async_trait]
+pub(crate) trait Database: Send + Sync {
+    fn sql(&self) -> &CommonStatements;
+
+    /// The largest payload that a relay delivers. Bytes.
+    fn payload_max(&self) -> i64;
+
+    fn undeletable(&self) -> (&Undeletable, &Refusals);
+
+    async fn rows_for<T: AnyRow>(&self, reader: Reader, query: Query) -> Result<Vec<T>, StoreError>;
+
+    /// Returns how many rows the statement changed.
+    async fn execute(&self, query: Query) -> Result<u64, StoreError>;
+
+    /// Runs `first`, and `then` in the same transaction if `first` matched a row. Returns whether it did.
+    async fn execute_if(&self, first: Query, then: Query) -> Result<bool, StoreError>;
+
+    /// Wakes this process's relay.
+    fn wake_relay(&self);
+
+    /// Counts updated or deleted messages, for a database that needs a vacuum.
+    fn made_dead(&self, _rows: u64) {}
+
+    async fn rows<T: AnyRow>(&self, query: Query) -> Result<Vec<T>, StoreError> {
+        self.rows_for(Reader::Operator, query).await
+    }
+
+    /// Runs a statement that updates or deletes messages.
+    async fn change_messages(&self, query: Query) -> Result<u64, StoreError> {
+        self.execute(query).await.inspect(|count| self.made_dead(*count))
+    }
+
+    /// Wakes the relay after a change that may make messages due. An error does too, since the change may have been made.
+    fn waking<T>(&self, result: T) -> T {
+        self.wake_relay();
+        result
+    }
+
+    async fn list_rows(
+        &self,
+        filter: &MessageFilter,
+        after: Option<MessageId>,
+        limit: u32,
+    ) -> Result<Vec<SummaryRow>, StoreError>;
+
+    async fn stats_rows(&self) -> Result<Vec<StatsRow>, StoreError> {
+        self.rows(query!(self.sql().stats)).await
+    }
+
+    async fn key_rows(&self, keys: Query) -> Result<Vec<KeyRow>, StoreError> {
+        self.rows(keys).await
+    }
+
+    /// Narrows IDs to the first `limit` that an operation applies to, unless its statement does that itself.
+    async fn choose(&self, ids: Vec<MessageId>, _: Operation, _limit: u32) -> Result<Vec<MessageId>, StoreError> {
+        Ok(ids)
+    }
+
+    async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError>;
+
+    /// Deletes at most `limit` finished messages, after the `skip` oldest.
+    async fn purge_batch(&self, state: Finished, older_than: Duration, limit: i64, skip: i64)
+    -> Result<u64, StoreError>;
+
+    async fn purge_replace_keys(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
+        self.execute(query!(self.sql().purge_replacements, older_than, limit)).await
+    }
+
+    async fn remove_cancelled(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        self.execute(query!(self.sql().cancel_remove, ids)).await
+    }
+
+    async fn cancel_copies(&self, topics: Vec<String>, ids: &[MessageId]) -> Result<u64, StoreError> {
+        self.execute(query!(self.sql().cancel_copies, topics, ids)).await
+    }
+
+    async fn release_held(&self, topic: &str, limit: u32) -> Result<u64, StoreError>;
+
+    /// Refuses a topic that the control table cannot hold.
+    fn check_topic(&self, _topic: &str) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    async fn scan_window(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError>;
+
+    /// Returns `None` unless the database has something faster than a scan and a listing.
+    async fn scan_with_failures(&self, _: &Search, _: u32, _: u32) -> Result<Option<(Scanned, Vec<Listed>)>, StoreError> {
+        Ok(None)
+    }
+
+    async fn write_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError>;
+
+    async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, StoreError>;
+
+    async fn write_copies(&self, copies: &[NewCopy]) -> Result<u64, StoreError> {
+        self.execute(query!(self.sql().insert_copies, copies_json(copies))).await
+    }
+
+    async fn endpoint_grant(&self) -> Result<Option<String>, StoreError> {
+        Ok(None)
+    }
+
+    async fn snapshot_holder(&self) -> Result<Option<SnapshotHolder>, StoreError> {
+        Ok(None)
+    }
+
+    fn listener_state(&self) -> Listening {
+        Listening::Never
+    }
+}

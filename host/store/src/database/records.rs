@@ -1,0 +1,71 @@
+//! Implements [`OutboxRecords`].
+
+use async_trait::async_trait;
+use outboxd_core::{Checkpoint, MessageId};
+
+use super::admin::{converted, detail};
+use super::{Database, query};
+use crate::admin::record_rows::{self, InterventionRow, ListedRow};
+use crate::admin::rollups::TALLIES_MAX;
+use crate::{
+    Extent, Intervention, Listed, MessageDetail, MessageStatus, OutboxRecords, Period, Scanned, Search, StoreError,
+    Tallies, Tally,
+};
+
+#[async_trait]
+impl<D: Database> OutboxRecords for D {
+    async fn scan(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError> {
+        self.scan_window(search, window, limit).await
+    }
+
+    async fn scan_failures(
+        &self,
+        search: &Search,
+        window: u32,
+        limit: u32,
+    ) -> Result<(Scanned, Vec<Listed>), StoreError> {
+        if let Some(found) = self.scan_with_failures(search, window, limit).await? {
+            return Ok(found);
+        }
+        let scanned = self.scan(search, window, limit).await?;
+        let listed = self.listed(&scanned.ids, Extent::CAUSES).await?;
+        Ok((scanned, listed))
+    }
+
+    async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError> {
+        let listed = query!(self.sql().listed, ids, extent.error_chars, extent.payload_chars);
+        self.rows::<ListedRow>(listed).await.map(converted)
+    }
+
+    async fn statuses(&self, ids: &[MessageId]) -> Result<Vec<MessageStatus>, StoreError> {
+        self.rows(query!(self.sql().statuses, ids)).await.map(record_rows::statuses)
+    }
+
+    async fn whole(&self, id: MessageId) -> Result<Option<MessageDetail>, StoreError> {
+        detail(self, id, self.payload_max()).await
+    }
+
+    async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, StoreError> {
+        record_rows::checkpoint(self.rows(query!(self.sql().checkpoint, id)).await)
+    }
+
+    async fn take_back(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        self.change_messages(query!(self.sql().take_back, ids)).await
+    }
+
+    async fn keep(&self, Intervention { id, who, via, action, what, changed, .. }: &Intervention) -> Result<(), StoreError> {
+        self.execute(query!(self.sql().keep, id, who, via, action, what, *changed)).await.map(drop)
+    }
+
+    async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, StoreError> {
+        self.rows::<InterventionRow>(query!(self.sql().interventions, limit)).await.map(converted)
+    }
+
+    async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
+        self.write_tallies(tallies).await
+    }
+
+    async fn tallies(&self, period: Period) -> Result<Tallies, StoreError> {
+        self.rows(query!(self.sql().tallies, period.slot_ms(), period.slots(), TALLIES_MAX)).await.map(record_rows::tallies)
+    }
+}

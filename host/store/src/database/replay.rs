@@ -1,0 +1,27 @@
+//! Implements [`OutboxReplay`].
+
+use async_trait::async_trait;
+use outboxd_core::MessageId;
+
+use super::{Database, query};
+use crate::admin::replay::facts;
+use crate::{NewCopy, OutboxReplay, ReplayFacts, Requeue, StoreError};
+
+#[async_trait]
+impl<D: Database> OutboxReplay for D {
+    async fn replay_facts(&self, ids: &[MessageId]) -> Result<Vec<ReplayFacts>, StoreError> {
+        self.rows(query!(self.sql().replay_facts, ids)).await.map(facts)
+    }
+
+    async fn oldest_delivery(&self) -> Result<Option<i64>, StoreError> {
+        Ok(self.rows(query!(self.sql().oldest_delivery)).await?.pop().map(|(at_ms,)| at_ms))
+    }
+
+    async fn requeue(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
+        self.waking(self.requeue_messages(messages).await).inspect(|count| self.made_dead(*count))
+    }
+
+    async fn insert_copies(&self, copies: &[NewCopy]) -> Result<u64, StoreError> {
+        self.waking(self.write_copies(copies).await)
+    }
+}

@@ -1,0 +1,2 @@
+-- Succeeds when the database responds.
+do 1

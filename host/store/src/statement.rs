@@ -1,0 +1,175 @@
+//! SQL statements as templates. Each `{slot}` is filled with a name or with a fragment that several statements share.
+
+use std::ops::Deref;
+use std::sync::{Arc, OnceLock};
+
+/// The values of the slots, for one outbox on one database.
+#[derive(Clone, Default)]
+pub(crate) struct Names {
+    slots: Vec<(&'static str, Slot)>,
+}
+
+#[derive(Clone)]
+enum Slot {
+    /// Written as it is, since a user's table name may contain braces.
+    Text(String),
+    /// Has slots of its own.
+    Fragment(&'static str),
+}
+
+impl Names {
+    /// Adds a slot, or gives it another value.
+    pub(crate) fn set(&mut self, name: &'static str, value: impl Into<String>) {
+        self.slots.push((name, Slot::Text(value.into())));
+    }
+
+    /// Like [`Names::set`], for SQL that has slots itself.
+    pub(crate) fn set_fragment(&mut self, name: &'static str, sql: &'static str) {
+        self.slots.push((name, Slot::Fragment(sql.trim_end_matches('\n'))));
+    }
+
+    /// Returns the statement with its slots filled.
+    pub(crate) fn write_into(&self, template: &str) -> Arc<str> {
+        let mut written = String::with_capacity(template.len() + 256);
+        self.write(template, &mut written);
+        written.into()
+    }
+
+    fn write(&self, mut template: &str, written: &mut String) {
+        while let Some((before, after)) = template.split_once('{') {
+            written.push_str(before);
+            let (name, rest) = after.split_once('}').unwrap_or_default();
+            template = rest;
+            match self.slots.iter().rfind(|(known, _)| *known == name) {
+                Some((_, Slot::Text(text))) => written.push_str(text),
+                Some((_, Slot::Fragment(sql))) => self.write(sql, written),
+                // The brace belongs to the statement, as in '{}'.
+                None => {
+                    written.push('{');
+                    template = after;
+                }
+            }
+        }
+        written.push_str(template);
+    }
+}
+
+/// A statement whose slots are filled when it is first used. All statements together take about 100 KB per outbox, and an
+/// idle one uses few of them.
+pub(crate) struct Statement {
+    names: Arc<Names>,
+    template: &'static str,
+    written: OnceLock<Arc<str>>,
+}
+
+impl Statement {
+    pub(crate) fn new(names: &Arc<Names>, template: &'static str) -> Self {
+        Statement { names: names.clone(), template, written: OnceLock::new() }
+    }
+
+    /// Puts another statement in its place.
+    pub(crate) fn replace(&mut self, template: &'static str) {
+        *self = Statement::new(&self.names, template);
+    }
+
+    /// Returns the text with further slots filled, whose values differ from one use to the next.
+    pub(crate) fn with(&self, slots: impl IntoIterator<Item = (&'static str, String)>) -> Arc<str> {
+        let mut names = Names::clone(&self.names);
+        slots.into_iter().for_each(|(name, value)| names.set(name, value));
+        names.write_into(self.template)
+    }
+
+    /// Clones the text, also through a reference, where the derived method would only copy the reference.
+    pub(crate) fn clone(&self) -> Arc<str> {
+        Arc::clone(self)
+    }
+}
+
+impl Deref for Statement {
+    type Target = Arc<str>;
+
+    fn deref(&self) -> &Arc<str> {
+        self.written.get_or_init(|| self.names.write_into(self.template))
+    }
+}
+
+/// Calls a macro with the names of the statements that every database has, and that `database/` runs.
+macro_rules! with_common_names {
+    ($apply:ident $($arguments:tt)*) => {
+        $crate::statement::$apply! {
+            $($arguments)*
+            list show kept stats waits keys key_wait spaced ordered_topics applied ping
+            redrive retry_now take_back pause resume skip_key resume_key
+            listed statuses checkpoint keep interventions tallies replay_facts oldest_delivery insert_copies
+            cancellations cancel_remove cancel_free_keys cancel_copies cancel_forget purge_replacements
+            schedules register_schedule record_tick publish_tick
+            endpoint_of_tenants endpoint_targets endpoint_show endpoint_list endpoint_deliveries endpoint_health endpoint_counts
+            endpoint_publish endpoint_add endpoint_update endpoint_rotate endpoint_disable endpoint_enable endpoint_delete
+        }
+    };
+}
+
+macro_rules! declare_common {
+    ($($name:ident)*) => {
+        /// The statements that every database has.
+        pub(crate) struct CommonStatements {
+            $(pub(crate) $name: Statement,)*
+        }
+    };
+}
+
+/// Reads the files in `sql/` beside the caller.
+macro_rules! include_statements {
+    ($names:ident $type:ident { $($first:tt)* } $($name:ident)*) => {
+        $type {
+            $($first)*
+            $($name: $crate::statement::Statement::new(&$names, include_str!(concat!("sql/", stringify!($name), ".sql"))),)*
+        }
+    };
+}
+
+/// Declares a database's `Statements`, with one field for each file that it names. They dereference to the common ones.
+macro_rules! statements {
+    ($($name:ident)*) => {
+        use $crate::statement::CommonStatements;
+
+        pub(crate) struct Statements {
+            pub(crate) common: CommonStatements,
+            $(pub(crate) $name: $crate::statement::Statement,)*
+        }
+
+        impl Statements {
+            pub(crate) fn new(names: &$crate::statement::Names) -> Self {
+                let names = ::std::sync::Arc::new(names.clone());
+                let common = $crate::statement::with_common_names!(include_statements names CommonStatements {});
+                $crate::statement::include_statements!(names Statements { common, } $($name)*)
+            }
+        }
+
+        impl ::std::ops::Deref for Statements {
+            type Target = CommonStatements;
+
+            fn deref(&self) -> &CommonStatements {
+                &self.common
+            }
+        }
+    };
+}
+pub(crate) use {declare_common, include_statements, statements, with_common_names};
+
+with_common_names!(declare_common);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_written_as_it_is_and_a_fragment_gets_the_latest_names() {
+        let mut names = Names::default();
+        names.set_fragment("source", "from {table}\n");
+        names.set("table", "first");
+        names.set("table", "{source}");
+
+        assert_eq!(&*names.write_into("select '{}' {source} {"), "select '{}' from {source} {");
+    }
+}

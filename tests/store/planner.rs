@@ -44,24 +44,27 @@ async fn populated() -> &'static TestStore {
 
 /// Fills the slots of one of the store's statements for the table `schema.outbox`, with the fragments of a database's folder.
 pub fn filled(text: &str, database: &str, schema: &str) -> String {
-    let slot = regex::Regex::new(r"\{([a-z_.]+)\}").unwrap();
-    let value = |found: &regex::Captures| match &found[1] {
-        "table" => format!("{schema}.outbox"),
-        "table_unqualified" => "outbox".into(),
-        "table_literal" => format!("'{schema}.outbox'"),
-        table @ ("control" | "keys") => format!("{schema}.outbox_{table}"),
-        "headers_bytes_max" => outboxd_core::HEADERS_BYTES_MAX.to_string(),
-        "now" => "cast(unixepoch('now', 'subsec') * 1000 as integer)".into(),
-        "published_key" => "m.key".into(),
+    let value = |slot: &str| match slot {
+        "table" => Some(format!("{schema}.outbox")),
+        "table_unqualified" => Some("outbox".into()),
+        "table_literal" => Some(format!("'{schema}.outbox'")),
+        "control" | "keys" => Some(format!("{schema}.outbox_{slot}")),
+        "headers_bytes_max" => Some(outboxd_core::HEADERS_BYTES_MAX.to_string()),
+        "now" => Some("cast(unixepoch('now', 'subsec') * 1000 as integer)".into()),
+        "published_key" => Some("m.key".into()),
         // Stands in for the store's condition, which no index serves either.
-        "is_first_attempt" => "(attempts = 0 and reason is null)".into(),
-        only_on_citus if only_on_citus.ends_with("tenant") => String::new(),
-        name => match std::fs::read_to_string(format!("store/src/{database}/sql/{name}.sql")) {
-            Ok(fragment) => filled(&fragment, database, schema),
-            Err(_) => found[0].into(),
-        },
+        "is_first_attempt" => Some("(attempts = 0 and reason is null)".into()),
+        only_on_citus if only_on_citus.ends_with("tenant") => Some(String::new()),
+        _ => {
+            let fragment = std::fs::read_to_string(format!("{}/store/src/{database}/sql/{slot}.sql", env!("CARGO_MANIFEST_DIR")));
+            Some(filled(&fragment.ok()?, database, schema))
+        }
     };
-    slot.replace_all(text, value).into()
+    let mut parts = text.split('{');
+    let start = parts.next().unwrap().to_owned();
+    parts.fold(start, |text, part| {
+        text + &part.split_once('}').and_then(|(slot, rest)| Some(value(slot)? + rest)).unwrap_or(format!("{{{part}"))
+    })
 }
 
 fn statement(text: &str) -> String {

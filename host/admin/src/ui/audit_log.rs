@@ -4,6 +4,7 @@ use axum::extract::State;
 use maud::{Markup, html};
 use outboxd_store::{Intervention, StoreError};
 
+use super::context::url;
 use super::frame::{Page, Shown};
 use super::layout::{moment, text};
 use crate::Admin;
@@ -20,7 +21,7 @@ pub async fn show(State(admin): State<Admin>) -> Shown {
         changes => (changes?, "No changes yet.".into()),
     };
     let body = html! {
-        div.head { h1 { "Audit log" } a.button href="/confirm/stop-redrive" { "Stop a redrive…" } }
+        div.head { h1 { "Audit log" } a.button href=(url("/confirm/stop-redrive")) { "Stop a redrive…" } }
         p.hint { "Changes made by operators in the admin UI, the API and the CLI, newest first." }
         @if changes.is_empty() { p.panel.empty { (text(&instead, 1000)) } } @else {
             ol.rows.panel {

@@ -5,6 +5,7 @@ use outboxd_base::times::{minute, moment};
 use outboxd_relay::metrics::SHARE_EVERY;
 use outboxd_store::Period;
 
+use super::context::url;
 use super::layout::link;
 use crate::operations::activity::Activity;
 use crate::operations::format::{counted, number};
@@ -54,7 +55,7 @@ pub fn chart(activity: &Activity, period: Period) -> Markup {
             }
             svg class={ "bars " (class) } aria-hidden="true" viewBox={ "0 0 " (values.len() * 10) " 60" } preserveAspectRatio="none" {
                 @for (slot, height) in heights(values, 60).enumerate().filter(|(_, height)| *height > 0) {
-                    a href=(link_to(slot)) tabindex="-1" {
+                    a href=(url(link_to(slot))) tabindex="-1" {
                         title { (time(slot)) " UTC: " (counted(values[slot], noun)) }
                         rect.reach x=(slot * 10) width="10" height="60" {}
                         rect x=(slot * 10 + 1) y=(60 - height) width="8" height=(height) {}
@@ -79,8 +80,8 @@ pub fn chart(activity: &Activity, period: Period) -> Markup {
                     @for slot in (0..slots).rev().filter(|slot| total.delivered[*slot] + total.failed[*slot] > 0) {
                         tr {
                             th scope="row" { (time(slot)) }
-                            td { a href=(delivered(slot)) { (number(total.delivered[slot])) } }
-                            td { a href=(failed(slot)) { (number(total.failed[slot])) } }
+                            td { a href=(url(delivered(slot))) { (number(total.delivered[slot])) } }
+                            td { a href=(url(failed(slot))) { (number(total.failed[slot])) } }
                         }
                     }
                 }

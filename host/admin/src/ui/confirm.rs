@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use outboxd_base::times::{clock, span};
 use outboxd_core::State as MessageState;
 
+use super::context::{csrf_field, url};
 use super::failures::failed_copies;
 use super::forms::TERM;
 use super::frame::{Page, Shown};
@@ -43,7 +44,8 @@ pub async fn show(
     let afterwards =
         ["state", "cause", "reason", "failed"].iter().fold(terms.clone(), |terms, name| terms.with(name, &[]));
     let body = html! {
-        form.panel.pad.question method="post" action={ "/do/messages/" (action.as_str()) } {
+        form.panel.pad.question method="post" action=(url(format!("/do/messages/{}", action.as_str()))) {
+            (csrf_field())
             h1 { @if count == 0 { "No messages match" } @else { (question) "?" } }
             dl.facts {
                 @if let Some(name) = &admin.relay.environment { dt { "environment" } dd { (text(name, 100)) } }
@@ -62,7 +64,7 @@ pub async fn show(
             @if action == Action::Discard && !search.takes(MessageState::Dead) {
                 p.hint {
                     "Dead letters are not included. "
-                    a href=(link_with("/confirm/discard", &terms.with("state", &["dead"]), &[])) { "Discard dead letters instead…" }
+                    a href=(url(link_with("/confirm/discard", &terms.with("state", &["dead"]), &[]))) { "Discard dead letters instead…" }
                 }
             }
             @if count > 0 {
@@ -83,7 +85,7 @@ pub async fn show(
             }
             div.actions {
                 @if count > 0 { button.primary.harsh[action == Action::Discard] { (question) } }
-                a.button href=(link_with("/messages", &terms, &[])) { "Back to the messages" }
+                a.button href=(url(link_with("/messages", &terms, &[]))) { "Back to the messages" }
             }
         }
     };
@@ -96,13 +98,13 @@ fn caveats(caveats: &Caveats, terms: &Terms) -> Markup {
         @if let Some(caveat) = caveats.describe_expired_skipped() {
             p.caveat {
                 (sentence(&caveat)) ". "
-                a href=(link_with("/confirm/redrive", terms, &[("include_expired", Some("true"))])) { "Include expired messages…" }
+                a href=(url(link_with("/confirm/redrive", terms, &[("include_expired", Some("true"))]))) { "Include expired messages…" }
             }
         }
         @if let Some(caveat) = caveats.describe_scheduled() {
             p.caveat {
                 (caveat) ". "
-                a href=(link_with("/confirm/retry-now", &terms.with("failed", &["true"]), &[])) { "Retry only failed messages…" }
+                a href=(url(link_with("/confirm/retry-now", &terms.with("failed", &["true"]), &[]))) { "Retry only failed messages…" }
             }
         }
     }

@@ -8,6 +8,7 @@ use axum::extract::{Query, State};
 use maud::{Markup, html};
 use tokio::time::Instant;
 
+use super::context::{csrf_field, url};
 use super::forms::Submitted;
 use super::frame::{Page, Shown};
 use super::layout::{hidden, link_with, text};
@@ -63,7 +64,7 @@ pub async fn run(State(admin): State<Admin>, Submitted { fields, .. }: Submitted
         @if tried.is_empty() { p.panel.empty { "No message of this plugin's topics matches." } } @else {
             div.head {
                 h2 { (summary(&tried)) }
-                a.button href=(link_with("/confirm/redrive", &proved, &[])) { "Redrive…" }
+                a.button href=(url(link_with("/confirm/redrive", &proved, &[]))) { "Redrive…" }
             }
             @if !serves { p.caveat { "This version is not deployed yet. Move it into the plugins folder of each relay before you redrive." } }
             @if let Some(sample) = sample { (offer(sample)) }
@@ -105,7 +106,7 @@ fn offer(sample: Option<Sample>) -> Markup {
         div.caveat {
             p { "The body of the simulated response was missing or truncated. If the plugin reads its response, enter one under “Custom response”." }
             @if let Some(Sample { id, status, body, .. }) = sample {
-                p { a href={ "/messages/" (id) } { "A delivered message" } " got " code { (status) " " (text(&body, 300)) } }
+                p { a href=(url(format!("/messages/{id}"))) { "A delivered message" } " got " code { (status) " " (text(&body, 300)) } }
                 p { button form="dry-run" name="offered" value="delivered" { "Try with that response" } }
             }
         }
@@ -121,7 +122,8 @@ async fn page(admin: &Admin, fields: &Fields, results: Markup) -> Page {
             "This is a dry run: nothing is sent or changed. Put the fixed plugin into " code { "candidates/" }
             " inside this relay's plugins folder, where it does not receive messages."
         }
-        form #dry-run .filter.panel method="post" action="/try" {
+        form #dry-run .filter.panel method="post" action=(url("/try")) {
+            (csrf_field())
             @for (name, value) in terms.pairs() { (hidden(name, value)) }
             label.wide { "Plugin" select name="file" required {
                 @for file in &files { option value=(file) selected[fields.one("file") == Some(file)] { (file) } }
@@ -147,7 +149,7 @@ async fn page(admin: &Admin, fields: &Fields, results: Markup) -> Page {
 fn row(tried: &Tried) -> Markup {
     html! {
         li { div {
-            a.title href={ "/messages/" (tried.id) } { (text(&tried.topic, 200)) " " code { (short_id(&tried.id)) } } " "
+            a.title href=(url(format!("/messages/{}", tried.id))) { (text(&tried.topic, 200)) " " code { (short_id(&tried.id)) } } " "
             span.tag.good[tried.is_delivered()].bad[!tried.is_delivered()] { (tried.told()) }
             dl.facts { @for (name, value) in tried.details() { dt { (name) } dd { code { (text(value, 500)) } } } }
         } }

@@ -5,6 +5,7 @@ use axum::extract::{Path, Query, State};
 use maud::{Markup, html};
 use outboxd_store::{Endpoint, EndpointDelivery, EndpointState};
 
+use super::context::{csrf_field, url};
 use super::frame::{Page, Shown};
 use super::layout::{hidden, link, moment, state, text};
 use super::notice;
@@ -31,14 +32,15 @@ pub async fn show(
         div.head {
             h1 { (text(&endpoint.tenant, 255)) " " code { (text(&endpoint.id, 255)) } }
             form.actions method="post" {
+                (csrf_field())
                 (own)
                 @if endpoint.state == EndpointState::Enabled {
-                    a.button href=(link("/confirm/replay", &[("endpoint", Some(&endpoint.id)), ("since", Some("24h"))])) { "Replay…" }
-                    button formaction="/do/endpoints/test" { "Send a test event" }
-                    button.harsh formaction="/do/endpoints/disable" { "Disable" }
+                    a.button href=(url(link("/confirm/replay", &[("endpoint", Some(&endpoint.id)), ("since", Some("24h"))]))) { "Replay…" }
+                    button formaction=(url("/do/endpoints/test")) { "Send a test event" }
+                    button.harsh formaction=(url("/do/endpoints/disable")) { "Disable" }
                 } @else {
-                    button.primary formaction="/do/endpoints/resend" { "Enable and resend what it missed" }
-                    button formaction="/do/endpoints/enable" { "Enable" }
+                    button.primary formaction=(url("/do/endpoints/resend")) { "Enable and resend what it missed" }
+                    button formaction=(url("/do/endpoints/enable")) { "Enable" }
                 }
             }
         }
@@ -50,8 +52,8 @@ pub async fn show(
             @else { ol.rows { @for one in &found.deliveries { (delivery(one)) } } }
         }
         nav.actions aria-label="Pages of the list" {
-            @if fields.one("after").is_some() { a.button href=(here) { "First page" } }
-            @if let Some(next) = &found.next { a.button rel="next" href=(link(&here, &[("after", Some(next))])) { "Older deliveries" } }
+            @if fields.one("after").is_some() { a.button href=(url(&here)) { "First page" } }
+            @if let Some(next) = &found.next { a.button rel="next" href=(url(link(&here, &[("after", Some(next))]))) { "Older deliveries" } }
         }
     };
     Ok(Page::new("Endpoint", body))
@@ -81,7 +83,7 @@ fn facts(endpoint: &Endpoint) -> Markup {
     html! {
         dl.facts {
             dt { "state" } dd { (health(endpoint)) @if let Some(reason) = &endpoint.disabled_reason { " " (text(reason, 300)) } }
-            dt { "tenant" } dd { a href=(link("/endpoints", &[("tenant", Some(&endpoint.tenant))])) { (text(&endpoint.tenant, 255)) } }
+            dt { "tenant" } dd { a href=(url(link("/endpoints", &[("tenant", Some(&endpoint.tenant))]))) { (text(&endpoint.tenant, 255)) } }
             dt { "URL" } dd { code { (text(&endpoint.url, 2100)) } }
             dt { "topics" } dd { (text(&endpoint.topics.join(", "), 4000)) }
             @if !endpoint.header_names.is_empty() { dt { "headers" } dd { (text(&endpoint.header_names.join(", "), 2100)) } }
@@ -98,7 +100,8 @@ fn forms(endpoint: &Endpoint, own: &Markup) -> Markup {
     html! {
         details {
             summary { "Edit" }
-            form.filter.panel method="post" action="/do/endpoints/update" autocomplete="off" {
+            form.filter.panel method="post" action=(url("/do/endpoints/update")) autocomplete="off" {
+                (csrf_field())
                 (own)
                 label.wide { "New URL" input name="url" placeholder="unchanged if empty"; }
                 label.wide { "Topics, one per line" textarea name="topics" rows="2" { (endpoint.topics.join("\n")) } }
@@ -109,7 +112,8 @@ fn forms(endpoint: &Endpoint, own: &Markup) -> Markup {
         }
         details {
             summary { "Rotate the secret" }
-            form.filter.panel method="post" action="/do/endpoints/rotate" autocomplete="off" {
+            form.filter.panel method="post" action=(url("/do/endpoints/rotate")) autocomplete="off" {
+                (csrf_field())
                 (own)
                 label { "The old secret also signs for" input name="grace" value="24h"; }
                 label { "Secret to import" input type="password" name="secret" autocomplete="new-password" placeholder="generated if empty"; }
@@ -118,7 +122,8 @@ fn forms(endpoint: &Endpoint, own: &Markup) -> Markup {
         }
         details {
             summary { "Delete" }
-            form.panel.pad method="post" action="/do/endpoints/delete" {
+            form.panel.pad method="post" action=(url("/do/endpoints/delete")) {
+                (csrf_field())
                 (hidden("id", &endpoint.id))
                 (hidden("back", &link("/endpoints", &[("tenant", Some(&endpoint.tenant))])))
                 p { "The endpoint receives nothing more, and its secret is lost. You can't undo this." }
@@ -133,7 +138,7 @@ fn delivery(delivery: &EndpointDelivery) -> Markup {
     html! {
         li {
             div {
-                a.title href={ "/messages/" (delivery.id) } {
+                a.title href=(url(format!("/messages/{}", delivery.id))) {
                     (text(delivery.topic.as_deref().unwrap_or_default(), 200)) " " code { (text(short_id(event), 40)) }
                 }
                 " " (state(&delivery.status)) " "

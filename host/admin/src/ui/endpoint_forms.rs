@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use maud::html;
 use serde::Deserialize;
 
+use super::context::url;
 use super::endpoint::path;
 use super::forms::Submitted;
 use super::frame::{Page, ProblemPage};
@@ -98,7 +99,7 @@ fn secret_page(headline: &str, id: &str, secret: &str) -> Page {
             h1 { (headline) }
             p { "Copy the signing secret now and give it to your customer. It isn't shown again." }
             pre #secret tabindex="0" role="region" aria-label="Signing secret" { (text(secret, 200)) }
-            div.actions { a.button.primary href=(path(id)) { "Go to the endpoint" } }
+            div.actions { a.button.primary href=(url(path(id))) { "Go to the endpoint" } }
         }
     };
     Page::new("Secret", body)

@@ -5,6 +5,7 @@ use axum::extract::{Query, State};
 use maud::{Markup, html};
 use outboxd_store::{Endpoint, EndpointFilter, EndpointState};
 
+use super::context::{csrf_field, outbox_field, relative, url};
 use super::endpoint::{health, path};
 use super::frame::{Page, Shown};
 use super::layout::{link, moment, text};
@@ -34,7 +35,8 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     let body = html! {
         h1 { "Endpoints" }
         p.hint { "Your customers' webhook endpoints, oldest first." }
-        form.filter.panel action="/endpoints" aria-label="Filter" {
+        form.filter.panel action=(relative("/endpoints")) aria-label="Filter" {
+            (outbox_field())
             label { "Tenant" input name="tenant" value=(tenant.unwrap_or_default()); }
             label { "State" select name="state" {
                 option value="" { "any" }
@@ -49,12 +51,13 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
             @else { ul.rows { @for endpoint in &found.endpoints { (row(endpoint)) } } }
         }
         nav.actions aria-label="Pages of the list" {
-            @if after.is_some() { a.button href=(page(None)) { "First page" } }
-            @if let Some(next) = &found.next { a.button rel="next" href=(page(Some(next))) { "Next page" } }
+            @if after.is_some() { a.button href=(url(page(None))) { "First page" } }
+            @if let Some(next) = &found.next { a.button rel="next" href=(url(page(Some(next)))) { "Next page" } }
         }
         div.changes {
             h2 { "Add an endpoint" }
-            form.filter.panel method="post" action="/do/endpoints/add" autocomplete="off" {
+            form.filter.panel method="post" action=(url("/do/endpoints/add")) autocomplete="off" {
+                (csrf_field())
                 label { "Tenant" input name="tenant" value=(tenant.unwrap_or_default()) required; }
                 label.wide { "URL" input name="url" placeholder="https://acme.example/hooks" required; }
                 label.wide { "Topics, one per line" textarea name="topics" rows="2" { "*" } }
@@ -72,7 +75,7 @@ fn row(endpoint: &Endpoint) -> Markup {
     html! {
         li {
             div {
-                a.title href=(path(&endpoint.id)) { (text(&endpoint.tenant, 255)) " " code { (text(&endpoint.id, 255)) } }
+                a.title href=(url(path(&endpoint.id))) { (text(&endpoint.tenant, 255)) " " code { (text(&endpoint.id, 255)) } }
                 " " (health(endpoint))
                 p.clip { code { (text(&endpoint.url, 300)) } }
                 p.clip.hint { (text(&endpoint.topics.join(", "), 300)) }

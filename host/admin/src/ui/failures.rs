@@ -5,6 +5,7 @@ use axum::extract::{Query, State};
 use maud::{Markup, html};
 use outboxd_base::times::{minute, now_ms, parse_moment};
 
+use super::context::url;
 use super::chart::{curve, source};
 use super::frame::{Page, Shown};
 use super::layout::{link_with, periods, text};
@@ -44,7 +45,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         }
         p.hint {
             (source(&activity)) " Dead and waiting messages are counted regardless of age. "
-            @if at.is_some() || !fields.terms().is_empty() { a href="/failures" { "Show all failures" } }
+            @if at.is_some() || !fields.terms().is_empty() { a href=(url("/failures")) { "Show all failures" } }
         }
         (failed_copies(&admin, &terms, "/failures"))
         @if more { p.caveat { "Only the newest undelivered messages were grouped, so these counts are too low. A redrive counts its messages again." } }
@@ -76,7 +77,7 @@ pub fn failed_copies(admin: &Admin, terms: &Terms, path: &str) -> Markup {
         @for copies in copies::failed(&snapshot.topics, &terms.values("topic")) {
             p.caveat {
                 (text(&sentence(&copies.describe()), 600)) ". "
-                a href=(link_with(path, &terms.with("topic", &[copies.topic]), &[])) { "Select the copies" }
+                a href=(url(link_with(path, &terms.with("topic", &[copies.topic]), &[]))) { "Select the copies" }
             }
         }
     }
@@ -88,30 +89,30 @@ fn row(group: &Group, terms: &Terms) -> Markup {
     html! {
         li.group {
             div {
-                h2 { a.title href=(page("/messages", None)) { (text(&group.cause, 500)) } }
+                h2 { a.title href=(url(page("/messages", None))) { (text(&group.cause, 500)) } }
                 p.hint {
                     (group.how_often().unwrap_or("No attempts in this period".into()))
                     @if !group.topics.is_empty() { " · " (text(&Vec::from_iter(group.topics.clone()).join(", "), 300)) }
                 }
                 @if let Some(id) = &group.example {
-                    p.clip { a href={ "/messages/" (id) } { "Newest message" } ": " code { (text(group.error.as_deref().unwrap_or_default(), 300)) } }
+                    p.clip { a href=(url(format!("/messages/{id}"))) { "Newest message" } ": " code { (text(group.error.as_deref().unwrap_or_default(), 300)) } }
                 } @else {
                     p.hint { "No messages have this cause any more: they were delivered, discarded, or failed for another reason." }
                 }
                 div.actions {
                     @if group.dead > 0 {
-                        a.button.primary href=(page("/confirm/redrive", None)) { "Redrive…" }
-                        a.button href=(page("/try", Some("dead"))) { "Try a plugin…" }
-                        a.button href=(page("/confirm/discard", Some("dead"))) { "Discard…" }
+                        a.button.primary href=(url(page("/confirm/redrive", None))) { "Redrive…" }
+                        a.button href=(url(page("/try", Some("dead")))) { "Try a plugin…" }
+                        a.button href=(url(page("/confirm/discard", Some("dead")))) { "Discard…" }
                     }
-                    @if group.waiting > 0 { a.button href=(page("/confirm/retry-now", None)) { "Retry now…" } }
+                    @if group.waiting > 0 { a.button href=(url(page("/confirm/retry-now", None))) { "Retry now…" } }
                 }
             }
             div.side {
                 (curve(&group.curve, "bad"))
-                @if group.dead > 0 { a.tag.bad href=(page("/messages", Some("dead"))) { (counted(group.dead, "dead letter")) } " " }
+                @if group.dead > 0 { a.tag.bad href=(url(page("/messages", Some("dead")))) { (counted(group.dead, "dead letter")) } " " }
                 @if group.waiting > 0 {
-                    a.tag.warn href=(page("/messages", Some("pending,processing,held"))) { (number(group.waiting)) " waiting" }
+                    a.tag.warn href=(url(page("/messages", Some("pending,processing,held")))) { (number(group.waiting)) " waiting" }
                 }
             }
         }

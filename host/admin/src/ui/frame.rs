@@ -7,9 +7,9 @@ use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 
+use super::context::{Context, outbox_field, relative, url};
 use super::layout::text;
 use super::notice::Notice;
-use super::{proxied, scoped};
 use crate::RelayInfo;
 use crate::error::Problem;
 use crate::fleet::Scope;
@@ -43,7 +43,7 @@ impl Page {
         let body = html! {
             h1 { "Request failed" }
             p.panel.pad { (text(why, 2000)) }
-            p { a href="/" { "Back to the overview" } }
+            p { a href=(url("/")) { "Back to the overview" } }
         };
         Page::new("Error", body)
     }
@@ -70,29 +70,25 @@ impl IntoResponse for ProblemPage {
     }
 }
 
-/// Frames the response if it is a [`Page`], and makes its URLs relative.
+/// Runs a handler within its [`Context`], and frames the response if it is a [`Page`].
 pub async fn around(State(relay): State<RelayInfo>, request: Request, next: Next) -> Response {
-    let root = proxied::root(request.uri().path());
-    let session = request.extensions().get::<Session>().cloned().unwrap_or_default();
+    let Session { access, csrf_token, .. } = request.extensions().get::<Session>().cloned().unwrap_or_default();
     let scope = request.extensions().get::<Scope>().cloned();
-    let outbox = scope.as_ref().and_then(|scope| scope.name.as_deref());
-    let (notice, mut response) = match Query::<Notice>::try_from_uri(request.uri()) {
-        Ok(Query(notice)) => (notice.shown(), next.run(request).await),
-        Err(wrong) => (html! {}, ProblemPage::from(wrong).into_response()),
+    let context = Context::new(request.uri().path(), scope.as_ref().and_then(|scope| scope.name.as_deref()), csrf_token);
+    let respond = async {
+        let (notice, mut response) = match Query::<Notice>::try_from_uri(request.uri()) {
+            Ok(Query(notice)) => (notice.shown(), next.run(request).await),
+            Err(wrong) => (html! {}, ProblemPage::from(wrong).into_response()),
+        };
+        if let Some(location) = response.headers_mut().get_mut(LOCATION)
+            && let Some(relative) = location.to_str().ok().and_then(|path| url(path).parse().ok())
+        {
+            *location = relative;
+        }
+        let Some(page) = response.extensions_mut().remove::<Page>() else { return response };
+        (response.status(), Html(framed(&relay, scope.as_ref(), access, notice, page).into_string())).into_response()
     };
-    if let Some(location) = response.headers_mut().get_mut(LOCATION)
-        && let Some(path) = location.to_str().ok().and_then(|path| path.strip_prefix('/'))
-        && let Ok(relative) = format!("{root}{}", scoped::url(path, outbox, "&")).parse()
-    {
-        *location = relative;
-    }
-    let Some(page) = response.extensions_mut().remove::<Page>() else { return response };
-    let html = framed(&relay, scope.as_ref(), session.access, notice, page).into_string();
-    let mut html = proxied::with_relative_urls(scoped::page(html, outbox), &root);
-    if let Some(token) = &session.csrf_token {
-        html = proxied::with_csrf_token(&html, token);
-    }
-    (response.status(), Html(html)).into_response()
+    context.around(respond).await
 }
 
 fn framed(relay: &RelayInfo, scope: Option<&Scope>, access: Access, notice: Markup, page: Page) -> Markup {
@@ -109,25 +105,26 @@ fn framed(relay: &RelayInfo, scope: Option<&Scope>, access: Access, notice: Mark
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
                 title { (page.title) " · " @if let Some(name) = outbox { (name) " · " } @if let Some(name) = &relay.environment { (name) " · " } "outboxd" }
-                link rel="icon" href="/assets/icon.svg";
-                link rel="stylesheet" href="/assets/style.css";
+                link rel="icon" href=(relative("/assets/icon.svg"));
+                link rel="stylesheet" href=(relative("/assets/style.css"));
                 // A module would be requested with an Origin, which a proxy makes look foreign.
-                script src="/assets/page.js" defer {}
+                script src=(relative("/assets/page.js")) defer {}
             }
             body.read-only[access == Access::ReadOnly] {
                 a.skip href="#main" { "Skip to content" }
                 header {
                     div.top {
-                        a.name href="/" { img src="/assets/icon.svg" alt="" width="22" height="22"; "outboxd" }
+                        a.name href=(url("/")) { img src=(relative("/assets/icon.svg")) alt="" width="22" height="22"; "outboxd" }
                         @if let Some(name) = &relay.environment { span.environment { (text(name, 100)) } }
-                        @if let Some(name) = outbox { span.tag #outbox { (text(name, 200)) } a.hint href="/?outbox=" { "All outboxes" } }
+                        @if let Some(name) = outbox { span.tag #outbox { (text(name, 200)) } a.hint href=(url("/?outbox=")) { "All outboxes" } }
                         @if access == Access::ReadOnly { span.tag { "Read-only" } }
                         nav aria-label="Pages" {
                             @for (name, path) in LINKS {
-                                a href=(path) aria-current=[(name == page.title).then_some("page")] { (name) }
+                                a href=(url(path)) aria-current=[(name == page.title).then_some("page")] { (name) }
                             }
                         }
-                        form role="search" action="/messages" {
+                        form role="search" action=(relative("/messages")) {
+                            (outbox_field())
                             input #search type="search" name="text" aria-label="Find a message" aria-keyshortcuts="/"
                                 placeholder="Find an ID, key or text";
                         }

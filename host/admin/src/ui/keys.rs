@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use outboxd_base::times::span;
 use outboxd_store::{KeyState, KeySummary};
 
+use super::context::{csrf_field, outbox_field, relative, url};
 use super::frame::{Page, Shown};
 use super::layout::{hidden, link, moment, text};
 use super::notice;
@@ -31,11 +32,12 @@ pub async fn show(
         @if keys.is_empty() { p.panel.empty { "No keys match." } } @else {
             div.panel {
                 form #chosen .bar .changes method="post" {
+                    (csrf_field())
                     (hidden("back", &back))
                     label.all hidden { input type="checkbox" data-all; " All" }
                     span.hint { "Selected keys:" }
-                    button formaction="/do/keys/resume-key" { "Resume" }
-                    button formaction="/do/keys/skip" { "Skip their dead letters" }
+                    button formaction=(url("/do/keys/resume-key")) { "Resume" }
+                    button formaction=(url("/do/keys/skip")) { "Skip their dead letters" }
                 }
                 ul.rows { @for key in keys.iter().take(LIMIT as usize) { (row(key, &back)) } }
             }
@@ -47,7 +49,8 @@ pub async fn show(
 
 pub fn filter(query: &KeysQuery) -> Markup {
     html! {
-        form.filter.panel method="get" action="/keys" {
+        form.filter.panel method="get" action=(relative("/keys")) {
+            (outbox_field())
             label { "State " select name="state" {
                 option value="" { "any" }
                 @for state in KeyState::ALL {
@@ -67,33 +70,35 @@ fn row(key: &KeySummary, back: &str) -> Markup {
             input type="checkbox" form="chosen" name="chosen" value=(serde_json::json!([key.topic, key.key]))
                 aria-label={ "Select " (outboxd_core::one_line(&key.key, 100)) };
             div {
-                a.title href=(link("/messages", &[("topic", Some(&key.topic)), ("key", Some(&key.key))])) { (text(&key.key, 200)) } " "
+                a.title href=(url(link("/messages", &[("topic", Some(&key.topic)), ("key", Some(&key.key))]))) { (text(&key.key, 200)) } " "
                 span.tag.bad[blocked] { (key.state) } " "
                 span.hint {
                     (text(&key.topic, 200)) ", since " (moment(key.since_ms))
                     @if let Some(due_in_ms) = key.due_in_ms { ", due in " (span(due_in_ms)) }
                     ", queued behind the head: " (key.depth)
                 }
-                @if let Some(head) = &key.head { " " a href={ "/messages/" (head) } { "head of the queue" } }
+                @if let Some(head) = &key.head { " " a href=(url(format!("/messages/{head}"))) { "head of the queue" } }
                 @if let Some(reason) = &key.reason {
                     div.error { b { (text(reason, 100)) } @if let Some(error) = &key.error { ": " (text(error, 300)) } }
                 }
                 @if blocked || key.due_in_ms.is_some() {
                     form method="post" {
+                        (csrf_field())
                         input type="hidden" name="topic" value=(key.topic);
                         input type="hidden" name="key" value=(key.key);
                         input type="hidden" name="back" value=(back);
                         @if blocked {
-                            button formaction="/do/keys/skip" { "Skip the dead letter" }
+                            button formaction=(url("/do/keys/skip")) { "Skip the dead letter" }
                         } @else {
-                            button formaction="/do/keys/resume-key" { "Deliver now" }
+                            button formaction=(url("/do/keys/resume-key")) { "Deliver now" }
                         }
                     }
                     @if let Some(head) = key.head.as_ref().filter(|_| blocked) {
                         form method="post" {
+                            (csrf_field())
                             input type="hidden" name="id" value=(head);
                             input type="hidden" name="back" value=(back);
-                            button formaction="/do/messages/redrive" { "Redrive the dead letter" }
+                            button formaction=(url("/do/messages/redrive")) { "Redrive the dead letter" }
                         }
                     }
                 }

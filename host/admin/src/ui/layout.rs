@@ -5,6 +5,7 @@ use outboxd_base::times;
 use outboxd_core::safe_text;
 use outboxd_store::Period;
 
+use super::context::url;
 use crate::operations::filter::Terms;
 
 /// Shows a text from outside, cut at `bytes_max`. `bdi` keeps right-to-left text from turning its surroundings.
@@ -31,7 +32,7 @@ pub fn periods(current: Period, link_to: impl Fn(&str) -> String) -> Markup {
     html! {
         nav.switch aria-label="Period" {
             @for period in Period::ALL {
-                a href=(link_to(period.as_str())) aria-current=[(period == current).then_some("true")] { "Last " (period.as_str()) }
+                a href=(url(link_to(period.as_str()))) aria-current=[(period == current).then_some("true")] { "Last " (period.as_str()) }
             }
         }
     }

@@ -9,6 +9,7 @@ use outboxd_base::times::span;
 use outboxd_core::{HISTORY_ENTRIES_MAX, MessageId, binary};
 use outboxd_store::{HistoryEntry, MessageDetail, MessageSummary};
 
+use super::context::{csrf_field, url};
 use super::frame::{Page, ProblemPage};
 use super::layout::{hidden, link, moment, state, text};
 use super::{related, waits};
@@ -70,15 +71,16 @@ async fn deleted(admin: &Admin, id: MessageId) -> Result<Response, ProblemPage> 
 fn actions(summary: &MessageSummary) -> Markup {
     html! {
         form.actions method="post" {
+            (csrf_field())
             (hidden("id", &summary.id))
             (hidden("back", &format!("/messages/{}", summary.id)))
-            a.button href=(link("/try", &[("id", Some(&summary.id)), ("state", Some(&summary.state))])) { "Try a plugin…" }
+            a.button href=(url(link("/try", &[("id", Some(&summary.id)), ("state", Some(&summary.state))]))) { "Try a plugin…" }
             @match summary.state.as_str() {
-                "dead" => button.primary formaction="/do/messages/redrive" { "Redrive" },
-                "delivered" => a.button href=(super::replay::of_message(&summary.id)) { "Replay…" },
+                "dead" => button.primary formaction=(url("/do/messages/redrive")) { "Redrive" },
+                "delivered" => a.button href=(url(super::replay::of_message(&summary.id))) { "Replay…" },
                 state => {
-                    @if state == "pending" { button.primary formaction="/do/messages/retry-now" { "Retry now" } }
-                    button.harsh formaction="/do/messages/discard" { "Discard" }
+                    @if state == "pending" { button.primary formaction=(url("/do/messages/retry-now")) { "Retry now" } }
+                    button.harsh formaction=(url("/do/messages/discard")) { "Discard" }
                 },
             }
         }
@@ -95,11 +97,11 @@ fn facts(story: &Story) -> Markup {
     html! {
         dl.facts {
             (optional("ID", Some(&summary.id)))
-            @if let Some(key) = &summary.key { dt { "key" } dd { a href=(link("/messages", &[("key", Some(key))])) { (text(key, 2000)) } } }
+            @if let Some(key) = &summary.key { dt { "key" } dd { a href=(url(link("/messages", &[("key", Some(key))]))) { (text(key, 2000)) } } }
             (optional("dedup key", message.dedup_key.as_deref()))
-            @if let Some(plugin) = &story.plugin { dt { "plugin" } dd { a href="/#plugins" { (text(plugin, 100)) } } }
-            @if story.redrives > 0 { dt { "redrives" } dd { (story.redrives) " (see the " a href="/changes" { "audit log" } ")" } }
-            @if story.replays > 0 { dt { "replays" } dd { (story.replays) " (see the " a href="/changes" { "audit log" } ")" } }
+            @if let Some(plugin) = &story.plugin { dt { "plugin" } dd { a href=(url("/#plugins")) { (text(plugin, 100)) } } }
+            @if story.redrives > 0 { dt { "redrives" } dd { (story.redrives) " (see the " a href=(url("/changes")) { "audit log" } ")" } }
+            @if story.replays > 0 { dt { "replays" } dd { (story.replays) " (see the " a href=(url("/changes")) { "audit log" } ")" } }
             (optional("reason", summary.reason.as_deref()))
             (optional("error", summary.last_error.as_deref()))
             @if summary.lapses > 0 { dt { "expired leases" } dd { (summary.lapses) " (its relay crashed or hung during an attempt)" } }

@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use outboxd_core::{MessageId, Reason, State as MessageState};
 use outboxd_store::Listed;
 
+use super::context::{csrf_field, outbox_field, relative, url};
 use super::frame::{Page, Shown};
 use super::layout::{hidden, link, link_with, moment, state, text};
 use super::notice;
@@ -49,7 +50,7 @@ impl Searched {
         let discarded = self.terms.with("reason", &["discarded"]).with("failed", &[]).with("cause", &[]);
         html! {
             @if self.hides_discarded {
-                p.hint { "Discarded messages are not listed. " a href=(link_with("/messages", &discarded, &[])) { "Show discarded messages" } }
+                p.hint { "Discarded messages are not listed. " a href=(url(link_with("/messages", &discarded, &[]))) { "Show discarded messages" } }
             }
         }
     }
@@ -71,12 +72,12 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
             h2 { (sentence(&found.count.with(if after.is_some() { "older message" } else { "message" }))) }
             @if !is_empty {
                 div.actions role="group" aria-label="Actions on all matches" {
-                    @if applies(Action::Redrive) { a.button href=(link_with("/try", &terms, &[])) { "Try a plugin…" } }
+                    @if applies(Action::Redrive) { a.button href=(url(link_with("/try", &terms, &[]))) { "Try a plugin…" } }
                     @if query.search.states == [MessageState::Delivered] {
-                        a.button href=(link_with("/confirm/replay", &terms.with("state", &[]), &[])) { "Replay all…" }
+                        a.button href=(url(link_with("/confirm/replay", &terms.with("state", &[]), &[]))) { "Replay all…" }
                     }
                     @for (action, word) in ACTIONS.into_iter().filter(|(action, _)| applies(*action)) {
-                        a.button href=(link_with(&format!("/confirm/{}", action.as_str()), &terms, &[])) {
+                        a.button href=(url(link_with(&format!("/confirm/{}", action.as_str()), &terms, &[]))) {
                             (word.trim_end_matches(" now")) " all…"
                         }
                     }
@@ -89,12 +90,13 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         }
         @if is_empty { p.panel.empty { "No messages match." } } @else {
             form.panel method="post" {
+                (csrf_field())
                 (hidden("back", &page(fields.one("after"))))
                 div.bar role="group" aria-label="Actions on the selected messages" {
                     label.all hidden { input type="checkbox" data-all; " All" }
                     span.hint { "Selected:" }
                     @for (action, word) in ACTIONS.into_iter().filter(|(action, _)| applies(*action) || *action == Action::Discard) {
-                        button.harsh[action == Action::Discard] formaction={ "/do/messages/" (action.as_str()) } { (word) }
+                        button.harsh[action == Action::Discard] formaction=(url(format!("/do/messages/{}", action.as_str()))) { (word) }
                     }
                 }
                 ul.rows { @for message in &found.messages { (row(message, None)) } }
@@ -105,8 +107,8 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
             }
         }
         nav.actions aria-label="Pages of the list" {
-            @if after.is_some() { a.button href=(page(None)) { "First page" } }
-            @if let Some(next) = found.next { a.button rel="next" href=(page(Some(&next.to_string()))) { "Older messages" } }
+            @if after.is_some() { a.button href=(url(page(None))) { "First page" } }
+            @if let Some(next) = found.next { a.button rel="next" href=(url(page(Some(&next.to_string())))) { "Older messages" } }
         }
     };
     Ok(Page::new(title, body))
@@ -144,7 +146,8 @@ pub fn filter<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) -> Ma
     ];
     let is_open = terms.pairs().any(|(name, _)| !["text", "state", "topic", "cause"].contains(&name));
     html! {
-        form.filter.panel action="/messages" aria-label="Filter" {
+        form.filter.panel action=(relative("/messages")) aria-label="Filter" {
+            (outbox_field())
             (input("text", "in payload, key, headers or error"))
             (select("state", MessageState::ALL.map(MessageState::as_str).into()))
             (input("topic", ""))
@@ -170,7 +173,7 @@ pub fn row(Listed { summary: message, payload_start, .. }: &Listed, outbox: Opti
             @if outbox.is_none() { input type="checkbox" name="id" value=(message.id) aria-label={ "Select " (short_id(&message.id)) }; }
             div {
                 @if let Some(name) = outbox { span.tag { (text(name, 200)) } " " }
-                a.title href=(link(&format!("/messages/{}", message.id), &[("outbox", outbox)])) { (text(&message.topic, 200)) " " code { (short_id(&message.id)) } }
+                a.title href=(url(link(&format!("/messages/{}", message.id), &[("outbox", outbox)]))) { (text(&message.topic, 200)) " " code { (short_id(&message.id)) } }
                 " " (state(&message.state)) " "
                 span.hint { (fate(message)) @if let Some(key) = &message.key { " · key " (text(key, 100)) } }
                 p.clip { code.hint { (text(payload_start, 200)) } }

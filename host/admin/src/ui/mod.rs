@@ -1,11 +1,12 @@
 //! The admin UI, rendered on the server. It works without JavaScript; the one script refreshes the numbers and saves some
-//! clicks. Templates escape all text, and write their URLs from the root (see `proxied`). Forms respond with a redirect,
-//! so that a reload does not repeat an action.
+//! clicks. Templates escape all text, and get their URLs and hidden fields from the `context`. Forms respond with a
+//! redirect, so that a reload does not repeat an action.
 
 mod audit_log;
 mod brokers;
 mod chart;
 mod confirm;
+mod context;
 mod dry_run;
 mod endpoint;
 mod endpoint_forms;
@@ -22,11 +23,9 @@ mod notice;
 mod orphans;
 mod overview;
 mod plugins;
-mod proxied;
 mod related;
 mod replay;
 mod schedules;
-mod scoped;
 mod status;
 mod topic_table;
 mod waits;

@@ -3,6 +3,8 @@
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use super::context::url;
+
 /// Result of an action, from the URL. It holds only known words and numbers, so that a link cannot make the page say
 /// anything else.
 #[derive(Clone, Copy, Debug, Deserialize)]
@@ -47,7 +49,7 @@ impl Notice {
         let can_stop = matches!(self.done, Some(DoneAction::Redrive)) && self.changed > Some(1);
         html! {
             @if let Some(text) = self.text() {
-                p.notice role="status" { (text) @if can_stop { " " a href="/confirm/stop-redrive" { "Stop the redrive…" } } }
+                p.notice role="status" { (text) @if can_stop { " " a href=(url("/confirm/stop-redrive")) { "Stop the redrive…" } } }
             }
         }
     }

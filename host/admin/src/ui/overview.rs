@@ -6,6 +6,7 @@ use axum::extract::{Query, State};
 use maud::{Markup, html};
 use outboxd_store::Period;
 
+use super::context::url;
 use super::frame::{Page, Shown};
 use super::layout::{link, periods, text};
 use super::status::verdict;
@@ -48,7 +49,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         (schedules::section(&scheduled))
         (brokers::section(&brokers))
         section aria-labelledby="plugins" {
-            div.head { h2 #plugins { "Plugins on this relay" } a.button href="/try" { "Try a plugin…" } }
+            div.head { h2 #plugins { "Plugins on this relay" } a.button href=(url("/try")) { "Try a plugin…" } }
             div #live-plugins data-live { (orphans::list(&admin, &loaded)) (plugins::list(&loaded)) }
         }
     };
@@ -63,10 +64,10 @@ fn most_common(activity: &Activity, period: Period) -> Markup {
         @if groups.is_empty() { p.hint { "No attempts failed in the last " (period.as_str()) "." } }
         @for group in groups.iter().take(CAUSES_MAX) {
             div.cause {
-                a.title href=(page(Some(&group.cause))) { (text(&group.cause, 500)) }
+                a.title href=(url(page(Some(&group.cause)))) { (text(&group.cause, 500)) }
                 p.hint { (group.how_often().unwrap_or_default()) }
             }
         }
-        @if groups.len() > CAUSES_MAX { a href=(page(None)) { "All " (groups.len()) " causes" } }
+        @if groups.len() > CAUSES_MAX { a href=(url(page(None))) { "All " (groups.len()) " causes" } }
     }
 }

@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use outboxd_store::MessageSummary;
 
+use super::context::url;
 use super::layout::{state, text};
 use crate::operations::format::{fate, short_id};
 use crate::operations::story::{Children, Story};
@@ -15,7 +16,7 @@ pub fn parents(story: &Story) -> Markup {
                 ul.rows.panel aria-label=(title) {
                     @match &parent.message {
                         Some(message) => (row(message)),
-                        None => li { a.title href={ "/messages/" (parent.id) } { code { (parent.id) } } span.hint { "no longer in the outbox" } },
+                        None => li { a.title href=(url(format!("/messages/{}", parent.id))) { code { (parent.id) } } span.hint { "no longer in the outbox" } },
                     }
                 }
             }
@@ -40,7 +41,7 @@ pub fn children(children: &Children) -> Markup {
 fn row(message: &MessageSummary) -> Markup {
     html! {
         li { div {
-            a.title href={ "/messages/" (message.id) } { (text(&message.topic, 200)) " " code { (short_id(&message.id)) } }
+            a.title href=(url(format!("/messages/{}", message.id))) { (text(&message.topic, 200)) " " code { (short_id(&message.id)) } }
             " " (state(&message.state)) " " span.hint { (fate(message)) }
             @if let Some(error) = &message.last_error { p.error.clip { (text(error, 300)) } }
         } }

@@ -7,6 +7,7 @@ use axum::response::Redirect;
 use maud::{Markup, html};
 use outboxd_base::times::span;
 
+use super::context::{csrf_field, outbox_field, relative, url};
 use super::confirm::RATES;
 use super::forms::Submitted;
 use super::frame::{Page, ProblemPage, Shown};
@@ -61,7 +62,8 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     let can_replay = count > 0 && !prepared.is_too_large;
     let body = html! {
         (options(&admin, &fields))
-        form.panel.pad.question method="post" action="/do/replay" {
+        form.panel.pad.question method="post" action=(url("/do/replay")) {
+            (csrf_field())
             h1 {
                 @if prepared.is_too_large { "Too many messages" }
                 @else if count == 0 { "No messages to replay" }
@@ -94,7 +96,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
             }
             div.actions {
                 @if can_replay { button.primary { "Replay" } }
-                a.button href=(back) { "Back" }
+                a.button href=(url(&back)) { "Back" }
             }
         }
     };
@@ -119,7 +121,8 @@ fn options(admin: &Admin, fields: &Fields) -> Markup {
         }
     };
     html! {
-        form.filter.panel action="/confirm/replay" aria-label="What to replay" {
+        form.filter.panel action=(relative("/confirm/replay")) aria-label="What to replay" {
+            (outbox_field())
             @for (name, value) in terms.pairs().filter(|(name, _)| !["since", "until"].contains(name)) { (hidden(name, value)) }
             @if !subscribers.is_empty() {
                 label { "Subscriber" select name="subscriber" {

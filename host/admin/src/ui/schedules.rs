@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use outboxd_store::StoreError;
 
+use super::context::url;
 use super::layout::{link, moment, text};
 use crate::schedules::ScheduleStatus;
 
@@ -27,7 +28,7 @@ fn card(schedule: &ScheduleStatus) -> Markup {
     let runs = link("/messages", &[("topic", Some(&schedule.topic)), ("key", Some(&schedule.name))]);
     html! {
         li.card {
-            h3 { a href=(runs) { (text(&schedule.name, 255)) } }
+            h3 { a href=(url(&runs)) { (text(&schedule.name, 255)) } }
             dl.facts {
                 dt { "cron" } dd { code { (text(&schedule.cron, 500)) } " " (text(&schedule.timezone, 100)) }
                 dt { "topic" } dd { (text(&schedule.topic, 255)) }

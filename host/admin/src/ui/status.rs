@@ -7,6 +7,7 @@ use outboxd_plugin::PluginInfo;
 use outboxd_relay::metrics::Snapshot;
 use outboxd_store::Listening;
 
+use super::context::url;
 use super::layout::{link, text};
 use crate::operations::activity::Activity;
 use crate::operations::format::counted;
@@ -72,7 +73,7 @@ pub fn panel(problems: &[Finding], is_counted: bool, hint: Markup) -> Markup {
             @if !problems.is_empty() {
                 ul {
                     @for (line, page) in problems.iter().take(PROBLEMS_MAX) {
-                        li { @if let Some(page) = page { a href=(page) { (text(line, 600)) } } @else { (text(line, 600)) } }
+                        li { @if let Some(page) = page { a href=(url(page)) { (text(line, 600)) } } @else { (text(line, 600)) } }
                     }
                     @if problems.len() > PROBLEMS_MAX { li { (problems.len() - PROBLEMS_MAX) " more are marked below." } }
                 }

@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use outboxd_base::times::span;
 use outboxd_store::Period;
 
+use super::context::{csrf_field, url};
 use super::chart::curve;
 use super::layout::{hidden, link, text};
 use crate::operations::activity::Activity;
@@ -49,7 +50,7 @@ pub fn table(mut topics: Vec<Topic>, activity: &Activity, period: Period, sort: 
                 @for (column, name) in COLUMNS {
                     @let is_sorted = sort == Some(column);
                     th scope="col" aria-sort=[is_sorted.then_some(if column == "topic" { "ascending" } else { "descending" })] {
-                        a href={ (page((!is_sorted).then_some(column))) "#topics" } { (name) }
+                        a href=(url(format!("{}#topics", page((!is_sorted).then_some(column))))) { (name) }
                     }
                 }
                 th scope="col" { span.unseen { "Actions" } }
@@ -72,14 +73,14 @@ fn row(topic: &Topic, activity: &Activity, period: Period, back: &str) -> Markup
     html! {
         tr {
             th scope="row" {
-                a.title href=(link("/messages", &[("topic", Some(&stats.topic))])) { (text(&stats.topic, 200)) }
+                a.title href=(url(link("/messages", &[("topic", Some(&stats.topic))]))) { (text(&stats.topic, 200)) }
                 @if stats.paused { p.problem { "Paused: messages wait until you resume the topic." } }
                 @if topic.parked { p.problem { "Parked: its plugin keeps failing. New messages are still tried, and failed ones wait without using attempts." } }
                 @if topic.unrouted && stats.live() > 0 { p.problem { "Unrouted: no plugin of this relay handles this topic." } }
                 @for (count, state) in [(stats.blocked_keys, "blocked"), (stats.resting_keys, "paused")] {
-                    @if count > 0 { p { a href=(page("/keys", "state", state)) { (counted(count, &format!("{state} key"))) } } }
+                    @if count > 0 { p { a href=(url(page("/keys", "state", state))) { (counted(count, &format!("{state} key"))) } } }
                 }
-                @if stats.scheduled > 0 { p { a href=(page("/messages", "state", "pending")) { (number(stats.scheduled)) " scheduled for later" } } }
+                @if stats.scheduled > 0 { p { a href=(url(page("/messages", "state", "pending"))) { (number(stats.scheduled)) " scheduled for later" } } }
                 @if let Some(error) = stats.last_error.as_ref().filter(|_| stats.live() + stats.dead_letters() > 0) {
                     p.hint.clip { "Last error: " (text(error, 200)) }
                 }
@@ -89,7 +90,7 @@ fn row(topic: &Topic, activity: &Activity, period: Period, back: &str) -> Markup
                 td data-name=(name) {
                     (curve(values, colour))
                     @if value == 0 { span.figure.hint { "0" } } @else {
-                        a.figure.bad[*column == "dead"] href=(page) {
+                        a.figure.bad[*column == "dead"] href=(url(page)) {
                             @if *column == "wait" { (span(value)) } @else { (number(value)) }
                         }
                     }
@@ -97,10 +98,11 @@ fn row(topic: &Topic, activity: &Activity, period: Period, back: &str) -> Markup
             }
             td {
                 form method="post" {
+                    (csrf_field())
                     (hidden("topic", &stats.topic))
                     (hidden("back", back))
                     @let (action, word) = if stats.paused { ("resume", "Resume") } else { ("pause", "Pause") };
-                    button formaction={ "/do/topics/" (action) } { (word) span.unseen { " " (text(&stats.topic, 200)) } }
+                    button formaction=(url(format!("/do/topics/{action}"))) { (word) span.unseen { " " (text(&stats.topic, 200)) } }
                 }
             }
         }

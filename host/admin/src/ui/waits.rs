@@ -8,6 +8,7 @@ use outboxd_base::times::span;
 use outboxd_core::{MessageId, Order, RestCause, State};
 use outboxd_store::{MessageDetail, StoreError};
 
+use super::context::url;
 use super::layout::{link, moment, text};
 use crate::Admin;
 use crate::operations::story::{is_redriven_before, is_replayed_before};
@@ -21,10 +22,10 @@ pub async fn of(admin: &Admin, id: MessageId, message: &MessageDetail) -> Result
     let route = admin.handlers.route(&summary.topic);
     let mut waits = Vec::new();
     if admin.snapshot.load().topics.iter().any(|stats| stats.topic == summary.topic && stats.paused) {
-        waits.push(html! { "An operator to resume its " a href="/#topics" { "paused topic" } "." });
+        waits.push(html! { "An operator to resume its " a href=(url("/#topics")) { "paused topic" } "." });
     }
     if route.is_none() {
-        waits.push(html! { "A " a href="/#plugins" { "plugin" } " for its topic. This relay has none." });
+        waits.push(html! { "A " a href=(url("/#plugins")) { "plugin" } " for its topic. This relay has none." });
     }
     if let Some(key) = &summary.key {
         waits.extend(of_key(admin, id, message, key, route.as_ref()).await?);
@@ -74,12 +75,12 @@ async fn of_key(
             let state = admin.store.statuses(&[head]).await?.pop().map(|status| status.state);
             let keys = link("/keys", &[("topic", Some(topic)), ("state", Some("blocked"))]);
             waits.push(html! {
-                "The " a href={ "/messages/" (head) } { "head of its key's queue" }
+                "The " a href=(url(format!("/messages/{head}"))) { "head of its key's queue" }
                 @match state {
                     Some(State::Processing) => ", which is in flight.",
                     Some(State::Pending | State::Held) => ", which is waiting too.",
                     Some(State::Delivered) => ", which has just been delivered.",
-                    Some(State::Dead) | None => { ", which is dead or deleted, and " a href=(keys) { "blocks the key" } "." },
+                    Some(State::Dead) | None => { ", which is dead or deleted, and " a href=(url(&keys)) { "blocks the key" } "." },
                 }
             });
         }
@@ -98,7 +99,7 @@ fn of_pause(topic: &str, cause: &str, left: Duration) -> Markup {
     ];
     let why = why.iter().find(|(known, _)| known.as_str() == cause).map(|(_, why)| *why);
     html! {
-        "Its key, which is " a href=(link("/keys", &[("topic", Some(topic)), ("state", Some("paused"))])) { "paused" }
+        "Its key, which is " a href=(url(link("/keys", &[("topic", Some(topic)), ("state", Some("paused"))]))) { "paused" }
         " for up to " (span(left.as_millis() as u64))
         @if let Some(why) = why { " because " (why) }
         "."

@@ -11,6 +11,7 @@ use maud::{Markup, html};
 use outboxd_base::times::span;
 use outboxd_store::KeyState;
 
+use crate::ui::context::url;
 use crate::fleet::Selection;
 use crate::operations::across::{Across, Named};
 use crate::operations::activity::Activity;
@@ -48,7 +49,7 @@ fn by_outbox(mut counts: Vec<(&String, u64)>, path: &str, terms: &Terms) -> Mark
     counts.sort_by_key(|(_, count)| Reverse(*count));
     html! {
         @for (name, count) in counts.iter().take(NAMES_MAX) {
-            a.tag href=(link_with(path, terms, &[("outbox", Some(name.as_str()))])) { (text(name, 200)) ": " (number(*count)) } " "
+            a.tag href=(url(link_with(path, terms, &[("outbox", Some(name.as_str()))]))) { (text(name, 200)) ": " (number(*count)) } " "
         }
         @if counts.len() > NAMES_MAX { "and " (counts.len() - NAMES_MAX) " more" }
     }
@@ -90,8 +91,8 @@ pub async fn messages(Extension(selection): Selected, fields: Given<Fields>) -> 
             }
         }
         nav.actions aria-label="Pages of the list" {
-            @if after.is_some() { a.button href=(page(None)) { "First page" } }
-            @if let Some(next) = found.next { a.button rel="next" href=(page(Some(&next.to_string()))) { "Older messages" } }
+            @if after.is_some() { a.button href=(url(page(None))) { "First page" } }
+            @if let Some(next) = found.next { a.button rel="next" href=(url(page(Some(&next.to_string())))) { "Older messages" } }
         }
     };
     Ok(Page::new(search.title, body))
@@ -117,7 +118,7 @@ pub async fn failures(Extension(selection): Selected, fields: Given<Fields>) -> 
         div.head { h1 { "Failures" } (periods(period, |period| link_with("/failures", &terms, &[("period", Some(period))]))) }
         p.hint {
             "Choose an outbox to redrive or discard its messages. "
-            @if at.is_some() || !terms.is_empty() { a href="/failures" { "Show all failures" } }
+            @if at.is_some() || !terms.is_empty() { a href=(url("/failures")) { "Show all failures" } }
         }
         (missing(&across))
         @if found.more { p.caveat { "Only the newest undelivered messages were grouped, so these counts are too low." } }
@@ -126,7 +127,7 @@ pub async fn failures(Extension(selection): Selected, fields: Given<Fields>) -> 
                 @let terms = terms.with("cause", &[&group.cause]);
                 li.group {
                     div {
-                        h2 { a.title href=(link_with("/messages", &terms, &[])) { (text(&group.cause, 500)) } }
+                        h2 { a.title href=(url(link_with("/messages", &terms, &[]))) { (text(&group.cause, 500)) } }
                         p.hint { (group.how_often().unwrap_or("No attempts in this period".into())) }
                         p { (by_outbox(group.outboxes.iter().map(|(name, count)| (name, *count)).collect(), "/failures", &terms)) }
                     }
@@ -155,7 +156,7 @@ pub async fn keys(Extension(selection): Selected, fields: Given<Fields>, query: 
         (missing(&across))
         @if keys.is_empty() { p.panel.empty { "No keys match." } } @else {
             ul.rows.panel { @for Named { outbox, item: key } in keys.iter().take(ROWS_MAX) { li { div {
-                a.tag href=(link("/keys", &[("outbox", Some(outbox)), ("topic", Some(&key.topic)), ("state", Some(&key.state))])) { (text(outbox, 200)) }
+                a.tag href=(url(link("/keys", &[("outbox", Some(outbox)), ("topic", Some(&key.topic)), ("state", Some(&key.state))]))) { (text(outbox, 200)) }
                 " " b { (text(&key.key, 200)) } " " span.tag.bad[key.state == KeyState::Blocked.as_str()] { (key.state) } " "
                 span.hint {
                     (text(&key.topic, 200)) ", since " (moment(key.since_ms))

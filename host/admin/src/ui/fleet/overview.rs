@@ -8,6 +8,7 @@ use axum::extract::{Query, State};
 use maud::{Markup, html};
 use outboxd_base::times::span;
 
+use crate::ui::context::{outbox_field, relative, url};
 use crate::error::Problem;
 use crate::fleet::{FleetAdmin, OutboxStatus, Selection};
 use crate::operations::activity::Activity;
@@ -58,13 +59,13 @@ pub async fn show(
         }
         section aria-labelledby="outboxes" {
             div.head { h2 #outboxes { "Outboxes" } span.hint { "Those that need attention come first." } }
-            form.filter.panel action="/" { label { "Name contains " input name="name" value=[name]; } button { "Show" } }
+            form.filter.panel action=(relative("/")) { (outbox_field()) label { "Name contains " input name="name" value=[name]; } button { "Show" } }
             div #live-outboxes .panel data-live {
                 @if shown.is_empty() { p.empty { "No outboxes match." } } @else { (table(shown)) }
             }
             nav.actions aria-label="Pages of the list" {
-                @if page > 1 { a.button rel="prev" href=(to(period.as_str(), page - 1)) { "Previous" } }
-                @if outboxes.len().div_ceil(PAGE) > page { a.button rel="next" href=(to(period.as_str(), page + 1)) { "Next" } }
+                @if page > 1 { a.button rel="prev" href=(url(to(period.as_str(), page - 1))) { "Previous" } }
+                @if outboxes.len().div_ceil(PAGE) > page { a.button rel="next" href=(url(to(period.as_str(), page + 1))) { "Next" } }
             }
         }
         (brokers::section(&brokers))
@@ -122,14 +123,14 @@ fn row(outbox: &OutboxStatus) -> Markup {
     html! {
         tr {
             th scope="row" {
-                a.title href=(page("/", None)) { (text(&outbox.name, 200)) }
+                a.title href=(url(page("/", None))) { (text(&outbox.name, 200)) }
                 p.hint.clip { "table " (text(&outbox.table, 200)) " in " (text(&outbox.database, 300)) }
                 @if let Some(error) = &outbox.error { p.problem { "Unavailable: " (text(error, 500)) } }
             }
             @for (name, value, page) in cells {
                 td data-name=(name) {
                     @if value == 0 { span.figure.hint { @if outbox.error.is_some() { "?" } @else { "0" } } } @else {
-                        a.figure.bad[name == "Dead"] href=(page) { @if name == "Longest wait" { (span(value)) } @else { (number(value)) } }
+                        a.figure.bad[name == "Dead"] href=(url(page)) { @if name == "Longest wait" { (span(value)) } @else { (number(value)) } }
                     }
                 }
             }

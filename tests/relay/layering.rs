@@ -188,6 +188,7 @@ fn no_import_cycle_is_larger_than_two_files() {
         "admin/src",
         "base/src",
         "brokers/src",
+        "client/src",
         "config/src",
         "daemon/src",
         "egress/src",

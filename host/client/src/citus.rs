@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Database, PgConnection, Postgres};
 use uuid::Uuid;
 
-use crate::publish::{Row, uuid};
+use crate::insert::{Row, uuid};
 use crate::routines::{IN_TRANSACTION, mark_transaction};
 use crate::{Insertion, NewMessage, Outbox, PublishError, Published};
 

@@ -38,6 +38,7 @@ mod citus;
 pub mod endpoints;
 mod error;
 mod features;
+mod insert;
 mod missing_table;
 mod mysql;
 mod new_message;
@@ -55,7 +56,8 @@ pub use error::PublishError;
 pub use new_message::NewMessage;
 pub use outbox::Outbox;
 pub use outboxd_core::TableName;
-pub use publish::{Insertion, OutboxDatabase, Published, publish, publish_all};
+pub use insert::{Insertion, Published};
+pub use publish::{OutboxDatabase, publish, publish_all};
 pub use replace::{ReplaceKey, replace};
 
 /// The example of the page about publishing compiles.

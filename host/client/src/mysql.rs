@@ -9,7 +9,7 @@ use sqlx::mysql::MySqlDatabaseError;
 use sqlx::{AssertSqlSafe, MySql, MySqlConnection, Row as _, Transaction};
 use uuid::Uuid;
 
-use crate::publish::{OutboxDatabase, Row, inserted, sealed};
+use crate::insert::{Inserts, Row, inserted};
 use crate::{Insertion, NewMessage, Outbox, PublishError, Published};
 
 /// The longest topic, key or dedup key that the table takes. Bytes.
@@ -25,9 +25,7 @@ const ROW_BYTES: usize = 200;
 /// The server's error for a savepoint that does not exist.
 const SAVEPOINT_MISSING: u16 = 1305;
 
-impl sealed::Sealed for MySql {}
-
-impl OutboxDatabase for MySql {
+impl Inserts for MySql {
     async fn check(transaction: &mut Transaction<'_, Self>, messages: &[NewMessage]) -> Result<(), PublishError> {
         if let Some((field, text)) =
             messages.iter().flat_map(NewMessage::names).find(|(_, text)| text.len() > NAME_BYTES_MAX)

@@ -3,15 +3,13 @@ use std::collections::HashMap;
 use sqlx::{AssertSqlSafe, Postgres, Transaction};
 use uuid::Uuid;
 
-use crate::publish::{OutboxDatabase, Row, inserted, sealed, uuid};
+use crate::insert::{Inserts, Row, inserted, uuid};
 use crate::{Outbox, PublishError, Published};
 
 /// What `publish.sql` returns instead of ids if it cannot tell yet whether a transaction is open.
 const MARKED: &str = "marked";
 
-impl sealed::Sealed for Postgres {}
-
-impl OutboxDatabase for Postgres {
+impl Inserts for Postgres {
     async fn insert(
         transaction: &mut Transaction<'_, Self>,
         outbox: &Outbox,

@@ -1,16 +1,15 @@
-use std::collections::HashMap;
-use std::future::Future;
+//! Publishes messages in the caller's transaction.
 
-use serde::{Serialize, Serializer};
-use sqlx::{Database, Transaction};
+use sqlx::{Database, MySql, Postgres, Sqlite, Transaction};
 use uuid::Uuid;
 
-use crate::cancel::Cancels;
+use crate::cancel::statements::Cancels;
 use crate::endpoints::statements::CallsEndpoints;
 use crate::features::{ChecksFeatures, require_features};
+use crate::insert::{Inserts, Row};
 use crate::missing_table::with_advice;
-use crate::replace::Replaces;
-use crate::{NewMessage, Outbox, PublishError};
+use crate::replace::statements::Replaces;
+use crate::{Insertion, NewMessage, Outbox, PublishError, Published};
 
 /// The most messages in one INSERT; more are split.
 const BATCH_MAX: usize = 1000;
@@ -18,23 +17,18 @@ const BATCH_MAX: usize = 1000;
 /// The most tries to insert a message or to find the one that holds its dedup key, which may vanish between the two.
 const TRIES_MAX: usize = 10;
 
-/// A message that is in the outbox when the transaction has committed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Published {
-    /// The message's id; for a duplicate, the id of the message that was there first.
-    #[serde(serialize_with = "as_text")]
-    pub id: Uuid,
-    pub insertion: Insertion,
+/// The databases that can hold an outbox: [`sqlx::Postgres`], [`sqlx::MySql`] (also for MariaDB) and [`sqlx::Sqlite`].
+pub trait OutboxDatabase: Database + sealed::Sealed + Inserts + Cancels + Replaces + ChecksFeatures + CallsEndpoints {}
+
+impl<DB: sealed::Sealed + Inserts + Cancels + Replaces + ChecksFeatures + CallsEndpoints> OutboxDatabase for DB {}
+
+pub(crate) mod sealed {
+    pub trait Sealed {}
 }
 
-/// Whether a publish wrote a row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Insertion {
-    Inserted,
-    /// A message with the same topic and dedup key is there.
-    Duplicate,
-}
+impl sealed::Sealed for Postgres {}
+impl sealed::Sealed for MySql {}
+impl sealed::Sealed for Sqlite {}
 
 /// Publishes one message in the caller's own open transaction, and shares its fate: a rollback takes the message back.
 ///
@@ -96,59 +90,4 @@ async fn duplicate<DB: OutboxDatabase>(
         }
     }
     Err(PublishError::DedupKeyUnsettled(dedup_key.into()))
-}
-
-/// A message with its id. The type is public only because [`OutboxDatabase`] needs it.
-#[derive(Clone, Copy)]
-pub struct Row<'a> {
-    pub(crate) id: Uuid,
-    pub(crate) message: &'a NewMessage,
-}
-
-/// The databases that can hold an outbox: [`sqlx::Postgres`], [`sqlx::MySql`] (also for MariaDB) and [`sqlx::Sqlite`].
-pub trait OutboxDatabase: Database + sealed::Sealed + Cancels + Replaces + ChecksFeatures + CallsEndpoints {
-    /// Refuses messages that are beyond this database's own limits.
-    #[doc(hidden)]
-    fn check(
-        _transaction: &mut Transaction<'_, Self>,
-        _messages: &[NewMessage],
-    ) -> impl Future<Output = Result<(), PublishError>> + Send {
-        std::future::ready(Ok(()))
-    }
-
-    /// Inserts the messages whose dedup key is free, and returns the results by row id. A duplicate may be left out.
-    /// Fails without inserting if no transaction is open.
-    #[doc(hidden)]
-    fn insert(
-        transaction: &mut Transaction<'_, Self>,
-        outbox: &Outbox,
-        rows: &[Row<'_>],
-    ) -> impl Future<Output = Result<HashMap<Uuid, Published>, PublishError>> + Send;
-
-    /// Answers the id of the message that holds a dedup key.
-    #[doc(hidden)]
-    fn duplicate_of(
-        transaction: &mut Transaction<'_, Self>,
-        outbox: &Outbox,
-        topic: &str,
-        dedup_key: &str,
-    ) -> impl Future<Output = Result<Option<Uuid>, sqlx::Error>> + Send;
-}
-
-pub(crate) mod sealed {
-    pub trait Sealed {}
-}
-
-fn as_text<S: Serializer>(id: &Uuid, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(id)
-}
-
-/// The entry for an inserted row in the results of [`OutboxDatabase::insert`].
-pub(crate) fn inserted(id: Uuid) -> (Uuid, Published) {
-    (id, Published { id, insertion: Insertion::Inserted })
-}
-
-/// An id as the statements return it.
-pub(crate) fn uuid(text: &str) -> Result<Uuid, sqlx::Error> {
-    Uuid::parse_str(text).map_err(|error| sqlx::Error::Decode(Box::new(error)))
 }

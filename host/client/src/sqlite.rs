@@ -4,12 +4,10 @@ use serde_json::json;
 use sqlx::{AssertSqlSafe, Sqlite, SqliteConnection, Transaction};
 use uuid::Uuid;
 
-use crate::publish::{OutboxDatabase, Row, inserted, sealed, uuid};
+use crate::insert::{Inserts, Row, inserted, uuid};
 use crate::{Outbox, PublishError, Published};
 
-impl sealed::Sealed for Sqlite {}
-
-impl OutboxDatabase for Sqlite {
+impl Inserts for Sqlite {
     async fn insert(
         transaction: &mut Transaction<'_, Self>,
         outbox: &Outbox,

@@ -10,7 +10,7 @@ pub(super) fn statements(kind: DatabaseKind, table: &TableName) -> Vec<String> {
         DatabaseKind::MySql => "mysql",
         DatabaseKind::Sqlite => "sqlite",
     };
-    let templates: Vec<Vec<String>> = serde_json::from_str(include_str!("../../schema.json"))
+    let templates: Vec<Vec<String>> = serde_json::from_str(include_str!("../../python/outboxd_client/schema.json"))
         .and_then(|mut schema: Value| serde_json::from_value(schema[database].take()))
         .expect("schema.json has the statements of each database");
     templates.iter().map(|lines| fill(&lines.join("\n"), kind, table)).collect()

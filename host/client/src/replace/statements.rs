@@ -1,4 +1,4 @@
-//! Publishes a message that supersedes earlier ones ("latest wins").
+//! The statements that replace, on each database.
 
 use std::future::Future;
 use std::time::Duration;
@@ -7,95 +7,38 @@ use outboxd_core::PAYLOAD_BYTES_MAX_DEFAULT;
 use sqlx::{AssertSqlSafe, Database, MySql, Postgres, Sqlite, Transaction};
 
 use crate::new_message::milliseconds;
-use crate::publish::uuid;
-use crate::routines::{IN_TRANSACTION, mark_transaction, with_advice};
-use crate::{Insertion, NewMessage, Outbox, OutboxDatabase, PublishError, Published, mysql, sqlite};
-
-/// Names the messages of a topic that supersede each other. A string converts into one.
-#[derive(Clone, Debug)]
-pub struct ReplaceKey {
-    key: String,
-    max_wait: Option<Duration>,
-}
-
-impl ReplaceKey {
-    pub fn new(key: impl Into<String>) -> Self {
-        ReplaceKey { key: key.into(), max_wait: None }
-    }
-
-    /// Limits how long replacements can postpone delivery, counted from the first message that was superseded.
-    pub fn max_wait(mut self, max_wait: Duration) -> Self {
-        self.max_wait = Some(max_wait);
-        self
-    }
-
-    fn check(&self, message: &NewMessage) -> Result<(), PublishError> {
-        let problem = match &self.key {
-            key if key.is_empty() => "the replace key is empty".into(),
-            key if key.contains('\0') => format!("the replace key {key:?} contains a NUL"),
-            _ if message.dedup_key.is_some() => {
-                "a replace key cannot be combined with a dedup key; use one of them".into()
-            }
-            _ if message.tenant.is_some() => "outboxd does not support replace on Citus; leave the tenant out".into(),
-            _ => return Ok(()),
-        };
-        Err(PublishError::Invalid(problem))
-    }
-}
-
-impl<T: Into<String>> From<T> for ReplaceKey {
-    fn from(key: T) -> Self {
-        ReplaceKey::new(key)
-    }
-}
-
-/// Publishes a message and cancels the earlier ones with its topic and replace key. With a delay, this is a debounce. The
-/// message's key defaults to the replace key.
-///
-/// Other publishers of the replace key wait until the transaction ends.
-pub async fn replace<DB: OutboxDatabase>(
-    transaction: &mut Transaction<'_, DB>,
-    outbox: &Outbox,
-    replace_key: impl Into<ReplaceKey>,
-    message: NewMessage,
-) -> Result<Published, PublishError> {
-    let replace_key = replace_key.into();
-    message.check(outbox.payload_max)?;
-    replace_key.check(&message)?;
-    DB::check(transaction, std::slice::from_ref(&message)).await?;
-    let id = DB::replace(transaction, outbox, &replace_key, &message).await;
-    let id = id.map_err(|error| with_advice(error, outbox, "replace"))?;
-    Ok(Published { id: uuid(&id)?, insertion: Insertion::Inserted })
-}
+use crate::routines::{IN_TRANSACTION, mark_transaction};
+use crate::{NewMessage, Outbox, PublishError, mysql, sqlite};
 
 /// The size of a payload that this client allows, but the routines would reject by default. Bytes.
 fn large_payload(message: &NewMessage) -> Option<u64> {
     Some(message.payload.len() as u64).filter(|bytes| *bytes > PAYLOAD_BYTES_MAX_DEFAULT)
 }
 
-/// The part of [`OutboxDatabase`] that replaces.
+/// The part of [`crate::OutboxDatabase`] that replaces.
 pub trait Replaces: Database {
     /// Returns the new message's ID.
     #[doc(hidden)]
     fn replace(
         transaction: &mut Transaction<'_, Self>,
         outbox: &Outbox,
-        replace_key: &ReplaceKey,
+        replace_key: &str,
+        max_wait: Option<Duration>,
         message: &NewMessage,
     ) -> impl Future<Output = Result<String, PublishError>> + Send;
 }
 
 /// Binds the arguments that the routine takes on every database.
 macro_rules! bound {
-    ($query:expr, $replace_key:expr, $message:expr) => {
+    ($query:expr, $replace_key:expr, $max_wait:expr, $message:expr) => {
         $query
             .bind($message.topic.clone())
-            .bind($replace_key.key.clone())
+            .bind($replace_key.to_owned())
             .bind($message.payload.clone())
             .bind($message.key.clone())
             .bind($message.headers_json())
             .bind($message.delay_ms())
-            .bind($replace_key.max_wait.map(milliseconds))
+            .bind($max_wait.map(milliseconds))
             .bind($message.expires_ms())
     };
 }
@@ -104,7 +47,8 @@ impl Replaces for Postgres {
     async fn replace(
         transaction: &mut Transaction<'_, Self>,
         outbox: &Outbox,
-        replace_key: &ReplaceKey,
+        replace_key: &str,
+        max_wait: Option<Duration>,
         message: &NewMessage,
     ) -> Result<String, PublishError> {
         mark_transaction(transaction).await?;
@@ -116,7 +60,7 @@ impl Replaces for Postgres {
         let times = [6, 7, 8].map(|number| format!("${number} * interval '1 millisecond'")).join(", ");
         let function = outbox.in_postgres("replace");
         let select = format!("select {function}($1, $2, $3::json, $4, $5::jsonb, {times})::text {IN_TRANSACTION}");
-        let query = bound!(sqlx::query_scalar(AssertSqlSafe(select)), replace_key, message).persistent(outbox.prepared);
+        let query = bound!(sqlx::query_scalar(AssertSqlSafe(select)), replace_key, max_wait, message).persistent(outbox.prepared);
         query.fetch_optional(&mut **transaction).await?.ok_or_else(PublishError::outside_transaction)
     }
 }
@@ -125,7 +69,8 @@ impl Replaces for MySql {
     async fn replace(
         transaction: &mut Transaction<'_, Self>,
         outbox: &Outbox,
-        replace_key: &ReplaceKey,
+        replace_key: &str,
+        max_wait: Option<Duration>,
         message: &NewMessage,
     ) -> Result<String, PublishError> {
         mysql::require_transaction(transaction).await?;
@@ -135,7 +80,7 @@ impl Replaces for MySql {
             sqlx::raw_sql(AssertSqlSafe(allow)).execute(&mut **transaction).await?;
         }
         let call = format!("call {}(?, ?, ?, ?, ?, ?, ?, ?)", outbox.in_mysql("replace"));
-        let called = bound!(sqlx::query(AssertSqlSafe(call)), replace_key, message).execute(&mut **transaction).await;
+        let called = bound!(sqlx::query(AssertSqlSafe(call)), replace_key, max_wait, message).execute(&mut **transaction).await;
         if large.is_some() {
             sqlx::raw_sql("set @outboxd_payload_max = @outboxd_callers_max").execute(&mut **transaction).await?;
         }
@@ -149,16 +94,17 @@ impl Replaces for Sqlite {
     async fn replace(
         transaction: &mut Transaction<'_, Self>,
         outbox: &Outbox,
-        replace_key: &ReplaceKey,
+        replace_key: &str,
+        max_wait: Option<Duration>,
         message: &NewMessage,
     ) -> Result<String, PublishError> {
         sqlite::require_transaction(transaction).await?;
         let columns = "topic, replace_key, payload, key, headers, delay_ms, max_wait_ms, expires_ms";
         let insert = format!("insert into {} ({columns}) values (?, ?, ?, ?, ?, ?, ?, ?)", outbox.in_sqlite("replace"));
-        bound!(sqlx::query(AssertSqlSafe(insert)), replace_key, message).execute(&mut **transaction).await?;
+        bound!(sqlx::query(AssertSqlSafe(insert)), replace_key, max_wait, message).execute(&mut **transaction).await?;
         let select =
             format!("select message_id from {} where topic = ? and replace_key = ?", outbox.in_sqlite("replacements"));
-        let query = sqlx::query_scalar(AssertSqlSafe(select)).bind(message.topic.clone()).bind(replace_key.key.clone());
+        let query = sqlx::query_scalar(AssertSqlSafe(select)).bind(message.topic.clone()).bind(replace_key.to_owned());
         Ok(query.fetch_one(&mut **transaction).await?)
     }
 }

@@ -272,4 +272,4 @@ begin
 end
 $outboxd_body$;
 
-comment on view {endpoint_deliveries} is 'outboxd revision 1';
+comment on view {endpoint_deliveries} is 'outboxd revision 2';

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_core::failure::{Contacts, Past};
 use outboxd_core::{
-    Admission, BatchLimits, Checkpoint, Claim, Clues, FollowUp, Order, Outcome, Rate, RetryPolicy, Target,
+    Admission, BatchLimits, Checkpoint, Claim, Clues, FollowUp, MessageId, Order, Outcome, Rate, RetryPolicy, Target,
 };
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -58,6 +58,12 @@ pub trait Checkpoints: Send + Sync {
 
     /// Returns when the checkpoint is durable.
     async fn write(&self, checkpoint: Checkpoint) -> Result<(), CheckpointError>;
+
+    /// Returns those of the outbox's messages in flight that a producer has cancelled, or none after an error. It is here
+    /// because [`CallControl`] is released and cannot grow.
+    async fn cancelled(&self, _ids: Vec<MessageId>) -> Vec<MessageId> {
+        Vec::new()
+    }
 }
 
 /// Why a checkpoint could not be read or written. The call must not continue.

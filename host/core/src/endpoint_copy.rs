@@ -7,14 +7,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use crate::endpoint_rules::{COPY_TOPIC_SUFFIX, ENDPOINT_HEADER, TENANT_HEADER, TOPIC_HEADER};
-use crate::{Message, MessageId, ORIGINAL_HEADER, TopicPattern};
+use crate::endpoint_rules::{ENDPOINT_HEADER, TENANT_HEADER};
+use crate::lineage::{KEY_HEADER, ORIGINAL_HEADER, TOPIC_HEADER, VIA_HEADER};
+use crate::{CopyTopic, Message, MessageId, Original, TopicPattern};
 
 /// The URL that a plugin sends to. The host replaces it with that of the current endpoint.
 pub const ENDPOINT_URL: &str = "https://endpoint.invalid/";
-
-/// The header of an endpoint copy that holds the original's key, if it had one.
-const KEY_HEADER: &str = "outboxd-key";
 
 /// The manifest's `endpoints`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,20 +71,12 @@ impl fmt::Display for TenantSource {
 
 /// Returns the topic of a plugin's endpoint copies.
 pub fn endpoint_topic(plugin: &str) -> String {
-    format!("{plugin}{COPY_TOPIC_SUFFIX}")
+    CopyTopic::Endpoints { plugin }.to_string()
 }
 
 /// Returns whether one of an endpoint's patterns matches `topic`. An invalid pattern matches nothing.
 pub fn endpoint_wants(patterns: &[String], topic: &str) -> bool {
     patterns.iter().any(|pattern| TopicPattern::parse(pattern).is_ok_and(|pattern| pattern.matches(topic)))
-}
-
-/// The message that the producer published.
-#[derive(Clone, Copy, Debug)]
-pub struct Original<'a> {
-    pub id: &'a str,
-    pub topic: &'a str,
-    pub key: Option<&'a str>,
 }
 
 /// What distinguishes a copy for one endpoint from the message that it is copied from.
@@ -110,6 +100,12 @@ impl EndpointCopy {
         }
     }
 
+    /// Names the subscriber's copy that this one is made from, so that a cancellation of that one reaches it.
+    pub fn via(mut self, copy: Option<MessageId>) -> EndpointCopy {
+        self.headers.extend(copy.map(|id| (VIA_HEADER.into(), id.to_string())));
+        self
+    }
+
     /// Returns what the copy's dedup key must cover, since copies of all topics and for all endpoints share one topic.
     pub fn dedup_scope(&self) -> String {
         format!("{}\n{}\n", self.endpoint, self.headers.get(TOPIC_HEADER).map_or("", String::as_str))
@@ -118,7 +114,7 @@ impl EndpointCopy {
     /// Returns a copy as its handler sees it: with the original's ID, topic and key, and the endpoint's ID in a header.
     pub fn restore(copy: &Message) -> Message {
         let named = |name| header(&copy.headers, name);
-        let is_kept = |(name, _): &&(String, String)| ![TOPIC_HEADER, KEY_HEADER, ENDPOINT_HEADER].contains(&&**name);
+        let is_kept = |(name, _): &&(String, String)| ![TOPIC_HEADER, KEY_HEADER, VIA_HEADER, ENDPOINT_HEADER].contains(&&**name);
         let mut headers: Vec<(String, String)> = copy.headers.iter().filter(is_kept).cloned().collect();
         headers.extend(copy.key.clone().map(|endpoint| (ENDPOINT_HEADER.to_owned(), endpoint)));
         headers.sort();

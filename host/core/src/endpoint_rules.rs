@@ -7,16 +7,13 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+pub use crate::lineage::{COPY_TOPIC_SUFFIX, TOPIC_HEADER};
 use crate::{TopicPattern, binary};
 
 pub const ENDPOINTS_PER_TENANT_MAX: usize = 100;
 
-/// The end of the topic of a plugin's endpoint copies. Their key is the endpoint's ID.
-pub const COPY_TOPIC_SUFFIX: &str = "/@endpoints";
 /// The header of an endpoint copy or a test event that holds the tenant.
 pub const TENANT_HEADER: &str = "outboxd-tenant";
-/// The header of an endpoint copy that holds the original's topic.
-pub const TOPIC_HEADER: &str = "outboxd-topic";
 /// The header that restricts a message to one endpoint.
 pub const ENDPOINT_HEADER: &str = "outboxd-endpoint";
 /// The topic of test events.

@@ -7,10 +7,9 @@ use std::time::Duration;
 use serde::de::IgnoredAny;
 
 use crate::endpoint_rules::ENDPOINT_HEADER;
+use crate::lineage::{ORIGINAL_HEADER, SERIES_HEADER, series};
 use crate::{EndpointCopy, Message, binary, one_line};
 
-/// The header of a subscriber's copy that holds the id of the original.
-pub const ORIGINAL_HEADER: &str = "outboxd-original";
 /// The header that marks a dead-letter event and its descendants. It holds the dead letter's ID.
 pub(crate) const DEAD_LETTER_HEADER: &str = "outboxd-dead-letter";
 /// The header that counts the handlers between a producer's message and this one.
@@ -100,6 +99,8 @@ impl Draft {
             ));
         }
         self.headers.remove(ORIGINAL_HEADER);
+        self.headers.remove(SERIES_HEADER);
+        self.headers.extend(series(cause, &self.topic, self.key.as_deref()).map(|first| (SERIES_HEADER.into(), first)));
         // A handler that passes its headers on would restrict the follow-up to the current endpoint.
         self.headers.remove(ENDPOINT_HEADER);
         self.headers.remove(DEAD_LETTER_HEADER);

@@ -21,6 +21,7 @@ pub mod endpoint_rules;
 pub mod failure;
 mod follow_up;
 mod limits;
+mod lineage;
 mod message;
 mod mounts;
 mod order;
@@ -45,18 +46,19 @@ pub use claim::{Attempt, AttemptRecord, Claim, Held, Lane, LeaseId, LeaseStatus,
 pub use database_url::{DatabaseKind, PostgresUrl, check_mysql_url, mysql_url, postgres_url, postgres_url_at};
 pub use decide::{admit, decide};
 pub use endpoint_copy::{
-    ENDPOINT_URL, EndpointCopy, EndpointPolicy, Original, TenantSource, endpoint_topic, endpoint_wants,
+    ENDPOINT_URL, EndpointCopy, EndpointPolicy, TenantSource, endpoint_topic, endpoint_wants,
 };
 pub use endpoint_health::{
     Contact, DisableCause, ENDPOINT_DISABLED_TOPIC, EndpointAttempt, EndpointCalls, EndpointStanding, FailingEndpoints,
     HealthChange,
 };
 pub use failure::{Admission, Health};
-pub use follow_up::{Draft, FollowUp, ORIGINAL_HEADER};
+pub use follow_up::{Draft, FollowUp};
 pub use limits::{
     ERROR_BYTES_MAX, HEADERS_BYTES_MAX, HISTORY_ENTRIES_MAX, LAPSED_ERROR, MAX_LAPSES_DEFAULT,
     PAYLOAD_BYTES_MAX_DEFAULT, TOPIC_LABELS_MAX,
 };
+pub use lineage::{Ancestors, CopyTopic, Lineage, ORIGINAL_HEADER, Original};
 pub use message::{Message, MessageId, Payload};
 pub use mounts::network_share;
 pub use order::{OnDead, Order};

@@ -38,6 +38,11 @@ pub struct Message {
 }
 
 impl Message {
+    /// Returns the value of the header with exactly this name.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
     /// Returns the size of the payload, the key and the headers together.
     pub fn bytes(&self) -> usize {
         let headers: usize = self.headers.iter().map(|(name, value)| name.len() + value.len()).sum();

@@ -2,10 +2,8 @@
 
 use std::fmt;
 
-use crate::{FollowUp, OnDead, Order, TopicPattern};
-
-/// Separates the subscriber's name from the original topic. Plugin names cannot contain it.
-const SEPARATOR: char = '/';
+use crate::lineage::SEPARATOR;
+use crate::{CopyTopic, FollowUp, OnDead, Order, TopicPattern};
 
 /// The topics that a plugin wants copies of. A pattern without a slash matches no topic that has one: `*` would
 /// otherwise copy the copies.
@@ -32,7 +30,10 @@ impl Subscription {
 
     /// The topic of the original, if `topic` is that of a copy for `plugin` by this subscription.
     pub fn original<'a>(&self, plugin: &str, topic: &'a str) -> Option<&'a str> {
-        topic.strip_prefix(plugin)?.strip_prefix(SEPARATOR).filter(|original| self.0.matches(original))
+        match CopyTopic::parse(topic)? {
+            CopyTopic::Subscriber { name, original } if name == plugin && self.0.matches(original) => Some(original),
+            _ => None,
+        }
     }
 
     fn reaches(&self, topic: &str) -> bool {
@@ -47,7 +48,7 @@ impl fmt::Display for Subscription {
 }
 
 pub(crate) fn topic_of_copy(plugin: &str, topic: &str) -> String {
-    format!("{plugin}{SEPARATOR}{topic}")
+    CopyTopic::Subscriber { name: plugin, original: topic }.to_string()
 }
 
 /// The copies to make of a topic's messages, and the order in which a key's messages are copied.

@@ -1,8 +1,12 @@
 //! Finds subscribers' copies that have failed. They have topics of their own, so a filter on the original topic misses them.
 
-use outboxd_store::TopicStats;
+use outboxd_core::{CopyTopic, Lineage, MessageId, State};
+use outboxd_store::{MessageFilter, OutboxAdmin, StoreError, TopicStats};
 
 use super::format::counted;
+
+/// How many of a topic's messages are read to find out whether they are copies.
+const SAMPLE: u32 = 100;
 
 /// The failed copies of one topic for one subscriber.
 pub struct FailedCopies<'a> {
@@ -13,17 +17,38 @@ pub struct FailedCopies<'a> {
     original: &'a str,
 }
 
-/// Returns the failed copies of the `named` topics, except those whose own topic is named too.
+/// Returns the failed copies of the `named` topics, except those whose own topic is named too. It judges by the
+/// topics' names, which [`confirmed`] checks.
 pub fn failed<'a>(topics: &'a [TopicStats], named: &[impl AsRef<str>]) -> Vec<FailedCopies<'a>> {
     let is_named = |topic: &str| named.iter().any(|name| name.as_ref() == topic);
     let copies = topics.iter().filter_map(|stats| {
-        let (subscriber, original) = stats.topic.split_once('/')?;
+        let CopyTopic::Subscriber { name: subscriber, original } = CopyTopic::parse(&stats.topic)? else { return None };
         // The last error of a topic can be that of a discarded message.
         let is_retrying = stats.live() > 0 && stats.last_error.is_some() && stats.discarded == 0;
         let copies = FailedCopies { topic: &stats.topic, dead: stats.dead_letters(), subscriber, original };
         (is_named(original) && !is_named(&stats.topic) && (copies.dead > 0 || is_retrying)).then_some(copies)
     });
     copies.collect()
+}
+
+/// Keeps the items whose `topic` really holds copies. A producer's topic can have the same form, as `eu/orders` does.
+pub async fn confirmed<T: Send>(store: &dyn OutboxAdmin, items: Vec<T>, topic: fn(&T) -> &str) -> Result<Vec<T>, StoreError> {
+    let mut confirmed = Vec::new();
+    for item in items {
+        let (topic, mut ids) = (topic(&item), Vec::new());
+        for state in [State::Pending, State::Held, State::Dead] {
+            let filter = MessageFilter { state: Some(state), topic: Some(topic.into()), reason: None };
+            ids.extend(store.list(&filter, None, SAMPLE).await?.iter().filter_map(|one| one.id.parse().ok().map(MessageId)));
+        }
+        let is_copy = |headers: &[(String, String)]| {
+            let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+            Lineage::decode(topic, None, header) != Lineage::Original
+        };
+        if store.replays()?.replay_facts(&ids).await?.iter().all(|message| is_copy(&message.headers)) {
+            confirmed.push(item);
+        }
+    }
+    Ok(confirmed)
 }
 
 impl FailedCopies<'_> {

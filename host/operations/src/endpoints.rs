@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use outboxd_base::redact;
 use outboxd_base::times::now_ms;
-use outboxd_core::endpoint_rules::{self as rules, COPY_TOPIC_SUFFIX};
-use outboxd_core::{MessageId, State};
+use outboxd_core::{CopyTopic, endpoint_rules as rules, MessageId, State};
 use outboxd_store::{
     Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, Extent, NewEndpoint, OutboxAdmin,
     Search, StoreError, new_endpoint_secret,
@@ -217,7 +216,7 @@ async fn blockers_left_out(
     resent: &[MessageId],
 ) -> Result<Vec<MessageId>, StoreError> {
     let mut topics = store.ordered_topics().await?;
-    topics.retain(|topic| topic.ends_with(COPY_TOPIC_SUFFIX));
+    topics.retain(|topic| CopyTopic::is_for_endpoints(topic));
     let mut blockers = Vec::new();
     if !topics.is_empty() {
         let search = Search { states: vec![State::Dead], topics, keys: vec![endpoint.id.clone()], ..Search::default() };
@@ -271,7 +270,7 @@ async fn change(
 /// Ends the pause of the endpoint's circuit breaker, so that a repaired endpoint is tried at once.
 async fn resume(store: &dyn OutboxAdmin, endpoint: &Endpoint) -> Result<(), OperationError> {
     for topic in store.ordered_topics().await? {
-        if topic.ends_with(COPY_TOPIC_SUFFIX) {
+        if CopyTopic::is_for_endpoints(&topic) {
             store.resume_key(&topic, &endpoint.id).await?;
         }
     }

@@ -1,5 +1,6 @@
 //! Finds subscribers' copies that no plugin handles, and says how to fix that.
 
+use outboxd_core::CopyTopic;
 use outboxd_store::TopicStats;
 
 use super::format::counted;
@@ -16,18 +17,27 @@ pub struct Orphans {
 /// Returns the copies without a plugin. `broken` names the plugins whose files do not load.
 ///
 /// No message is read: `NAME/TOPIC` counts as a topic of copies if `TOPIC` is handled or has messages, or if `NAME` is broken.
+/// Check the result with [`crate::copies::confirmed`] before you offer to discard anything.
 pub fn find(topics: &[TopicStats], is_routed: impl Fn(&str) -> bool, broken: &[String]) -> Vec<Orphans> {
     let unrouted = topics.iter().filter(|stats| stats.live() > 0 && !is_routed(&stats.topic));
     let orphans = unrouted.filter_map(|stats| {
-        let (subscriber, original) = stats.topic.split_once('/')?;
+        let (subscriber, original) = match CopyTopic::parse(&stats.topic)? {
+            CopyTopic::Subscriber { name, original } => (name, Some(original)),
+            CopyTopic::Endpoints { plugin } => (plugin, None),
+        };
+        let is_known = |original| is_routed(original) || topics.iter().any(|other| other.topic == original);
         let broken = broken.iter().find(|name| *name == subscriber).cloned();
-        let are_copies = broken.is_some() || is_routed(original) || topics.iter().any(|other| other.topic == original);
+        let are_copies = broken.is_some() || original.is_some_and(is_known);
         are_copies.then(|| Orphans { topic: stats.topic.clone(), count: stats.live(), broken })
     });
     orphans.collect()
 }
 
 impl Orphans {
+    pub fn topic(&self) -> &str {
+        &self.topic
+    }
+
     pub fn problem(&self) -> String {
         format!("no plugin handles the copies in {:?} ({} waiting)", self.topic, counted(self.count, "message"))
     }

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use outboxd_base::redact;
-use outboxd_core::{Draft, MessageId, ORIGINAL_HEADER, Reason, State};
+use outboxd_core::{CopyTopic, Draft, Lineage, MessageId, Reason, State};
 use outboxd_store::{Extent, HistoryEntry, MessageDetail, MessageSummary, OutboxAdmin, Search, StoreError};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -84,10 +84,10 @@ impl Story {
             step: checkpoint.step,
             text: redact::stored_by_plugin(&String::from_utf8_lossy(&checkpoint.bytes)).into_owned(),
         });
-        story.original = parent(store, &story.message, ORIGINAL_HEADER).await?;
+        story.original = parent(store, lineage(&story.message).original().map(|of| of.id)).await?;
         // A copy inherits the cause header of its original.
         if story.original.is_none() {
-            story.cause = parent(store, &story.message, Draft::CAUSE_HEADER).await?;
+            story.cause = parent(store, story.message.headers[Draft::CAUSE_HEADER].as_str()).await?;
         }
         if let Some(at_ms) = story.message.summary.delivered_at_ms {
             story.children = Children::of_delivered(store, id, at_ms).await?;
@@ -168,10 +168,12 @@ pub fn is_replayed_before(message: &MessageDetail, index: usize) -> bool {
         && (index < message.history.len() || message.summary.state != "delivered")
 }
 
-async fn parent(store: &dyn OutboxAdmin, child: &MessageDetail, header: &str) -> Result<Option<Parent>, StoreError> {
-    let Some(id) = child.headers[header].as_str().and_then(|id| id.parse().ok()).map(MessageId) else {
-        return Ok(None);
-    };
+fn lineage(message: &MessageDetail) -> Lineage<'_> {
+    Lineage::decode(&message.summary.topic, message.summary.key.as_deref(), |name| message.headers[name].as_str())
+}
+
+async fn parent(store: &dyn OutboxAdmin, id: Option<&str>) -> Result<Option<Parent>, StoreError> {
+    let Some(id) = id.and_then(|id| id.parse().ok()).map(MessageId) else { return Ok(None) };
     let message = store.listed(&[id], Extent::ROWS).await?.pop().map(|listed| listed.summary);
     Ok(Some(Parent { id: id.to_string(), message }))
 }
@@ -196,12 +198,12 @@ impl Children {
     }
 
     async fn find(store: &dyn OutboxAdmin, id: MessageId, scopes: &[Search]) -> Result<Children, StoreError> {
-        let (copies, related_incomplete) = with_header(store, scopes, ORIGINAL_HEADER, id).await?;
+        let (copies, related_incomplete) = with_header(store, scopes, Lineage::header_of_copies(id)).await?;
         // A message goes either to subscribers or to a handler.
         if !copies.is_empty() {
             return Ok(Children { copies, follow_ups: vec![], related_incomplete });
         }
-        let (caused, related_incomplete) = with_header(store, scopes, Draft::CAUSE_HEADER, id).await?;
+        let (caused, related_incomplete) = with_header(store, scopes, (Draft::CAUSE_HEADER.into(), id.to_string())).await?;
         let mut follow_ups = Vec::new();
         for message in caused {
             if !is_copy(store, &message).await? {
@@ -220,16 +222,15 @@ impl Children {
     }
 }
 
-/// Lists the messages whose `header` names `parent`, oldest first. Also returns whether a limit was reached.
+/// Lists the messages that have a header, oldest first. Also returns whether a limit was reached.
 async fn with_header(
     store: &dyn OutboxAdmin,
     scopes: &[Search],
-    header: &str,
-    parent: MessageId,
+    header: (String, String),
 ) -> Result<(Vec<MessageSummary>, bool), StoreError> {
     let (mut ids, mut is_incomplete) = (Vec::new(), false);
     for scope in scopes {
-        let search = Search { headers: [(header.into(), parent.to_string())].into(), ..scope.clone() };
+        let search = Search { headers: [header.clone()].into(), ..scope.clone() };
         let found = store.scan(&search, WINDOW, CHILDREN_MAX).await?;
         is_incomplete |= found.stopped_at.is_some();
         ids.extend(found.ids);
@@ -240,10 +241,10 @@ async fn with_header(
     Ok((listed.into_iter().rev().map(|listed| listed.summary).collect(), is_incomplete))
 }
 
-/// The topic of a copy contains a slash, so only those messages are loaded.
+/// Only a message whose topic may be one of copies is loaded.
 async fn is_copy(store: &dyn OutboxAdmin, message: &MessageSummary) -> Result<bool, StoreError> {
-    let Some(id) = message.id.parse().ok().filter(|_| message.topic.contains('/')) else { return Ok(false) };
-    Ok(store.show(MessageId(id)).await?.is_some_and(|message| message.headers.get(ORIGINAL_HEADER).is_some()))
+    let Some(id) = message.id.parse().ok().filter(|_| CopyTopic::parse(&message.topic).is_some()) else { return Ok(false) };
+    Ok(store.show(MessageId(id)).await?.is_some_and(|message| lineage(&message) != Lineage::Original))
 }
 
 /// The version 7 UUIDs of a time span.

@@ -45,7 +45,8 @@ pub async fn note_failed_copies(admin: &dyn OutboxAdmin, named: &[String]) {
     if !named.is_empty()
         && let Ok(topics) = admin.stats().await
     {
-        for copies in copies::failed(&topics, named) {
+        let failed = copies::confirmed(admin, copies::failed(&topics, named), |copies| copies.topic).await;
+        for copies in failed.unwrap_or_default() {
             output::note(&format!("{}; select the copies with --topic {:?}", copies.describe(), copies.topic));
         }
     }

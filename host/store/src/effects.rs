@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use outboxd_core::{Checkpoint, Draft, FollowUp, Held, LeaseStatus, ORIGINAL_HEADER, Settlement, Transition, binary};
+use outboxd_core::{Checkpoint, Draft, FollowUp, Held, LeaseStatus, Lineage, Settlement, Transition, binary};
 
 use crate::row::fence;
 use crate::{Note, Notes, OutboxAdmin, StoreError};
@@ -43,7 +43,7 @@ impl Effects {
             for follow_up in settlement.published() {
                 match follow_up.clone() {
                     FollowUp::Copy { topic } => {
-                        let headers = BTreeMap::from([(ORIGINAL_HEADER.to_owned(), held.id.to_string())]);
+                        let headers = BTreeMap::from([Lineage::header_of_copies(held.id)]);
                         effects.copies.push((held, NewCopy { topic, headers, ..NewCopy::default() }));
                     }
                     FollowUp::EndpointCopy(copy) => {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, Settlement};
+use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, MessageId, Settlement};
 
 use crate::StoreError;
 
@@ -88,6 +88,12 @@ pub trait OutboxStore: Send + Sync {
 
     /// Returns the `grant` statement that this role needs to publish follow-ups, or `None` if it has the privilege.
     async fn missing_insert(&self) -> Result<Option<String>, StoreError>;
+
+    /// Returns those of the messages that a producer has cancelled or replaced since they were claimed. A wrapper must
+    /// forward this.
+    async fn cancelled(&self, _ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+        Ok(Vec::new())
+    }
 
     /// The outbox's customer endpoints. Every database has them, and a wrapper must forward this.
     fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {

@@ -3,6 +3,7 @@
 use outboxd_core::endpoint_rules::RESERVED_HEADERS;
 use outboxd_core::{HEADERS_BYTES_MAX, TableName, backquoted, quoted};
 
+use crate::cancellations::IS_CANCELLATION;
 use crate::retries::UNCALLED;
 use crate::statement::Names;
 
@@ -29,6 +30,24 @@ const INDEXES_AND_TRIGGERS: [(&str, &str); 15] = [
     ("replace_trigger", "on_replace"),
     ("publish_binary_trigger", "on_publish_binary"),
     ("endpoint_call_trigger", "on_endpoint_call"),
+];
+
+/// The lineage of message `m` on MySQL, as `core/src/lineage.rs` stores it.
+const MYSQL_LINEAGE: [(&str, &str); 8] = [
+    ("own_id", "cast(lower(insert(insert(insert(insert(hex(m.id), 21, 0, '-'), 17, 0, '-'), 13, 0, '-'), 9, 0, '-')) as binary)"),
+    ("original_id", r#"cast(json_unquote(json_extract(m.headers, '$."outboxd-original"')) as binary)"#),
+    ("via_id", r#"cast(json_unquote(json_extract(m.headers, '$."outboxd-via"')) as binary)"#),
+    ("series_id", r#"cast(json_unquote(json_extract(m.headers, '$."outboxd-series"')) as binary)"#),
+    (
+        "original_topic",
+        r#"if(m.topic like '%/@endpoints', cast(json_unquote(json_extract(m.headers, '$."outboxd-topic"')) as binary), substring(m.topic, instr(m.topic, '/') + 1))"#,
+    ),
+    (
+        "original_key",
+        r#"if(m.topic like '%/@endpoints', cast(json_unquote(json_extract(m.headers, '$."outboxd-key"')) as binary), m.`key`)"#,
+    ),
+    ("via_topic", "concat(left(m.topic, instr(m.topic, '/')), {original_topic})"),
+    ("series_record", "concat({series_id}, ' ', {original_key}, ' series')"),
 ];
 
 /// One base64 digit. `random()` is a stream cipher that the operating system's random source seeds.
@@ -70,7 +89,7 @@ impl Names {
         names.set("wake_literal", literal(&format!("{}()", qualified(&table.derived("wake")))));
         names.set("channel_literal", literal(&table.channel()));
         names.set("endpoint_index_qualified", qualified(&table.derived("by_endpoint")));
-        fragments!(names, "postgres/sql": summary scan endpoint_columns not_cancelled next_history lease claimed pass_slot);
+        fragments!(names, "postgres/sql": summary scan endpoint_columns not_cancelled next_history lease claimed pass_slot lease_horizon);
         crate::postgres::citus::statements::set_plain_slots(&mut names);
         names
     }
@@ -81,7 +100,8 @@ impl Names {
         for check in ["topic_check", "key_check", "dedup_key_check", "payload_check", "headers_check", "row_check"] {
             names.set(check, backquoted(&table.derived(check)));
         }
-        fragments!(names, "mysql/sql": summary endpoint_columns not_cancelled last_entry);
+        fragments!(names, "mysql/sql": summary endpoint_columns not_cancelled last_entry names_ancestor);
+        MYSQL_LINEAGE.into_iter().for_each(|(slot, sql)| names.set_fragment(slot, sql));
         fragments!(names, "../../../migrations/mysql/repeatable/parts":
             preconditions withdraw new_id require_endpoints lock_endpoint check_endpoint choose_secret);
         names
@@ -112,7 +132,7 @@ impl Names {
         names.set("now_ms", "cast(round((julianday('now') - 2440587.5) * 86400000) as integer)");
         names.set("now", "cast(round(unixepoch('now', 'subsec') * 1000) as integer)");
         names.set("random_base64", [SQLITE_RANDOM_DIGIT; 32].join("\n        || "));
-        fragments!(names, "sqlite/sql": summary endpoint_columns not_cancelled next_history lease claimed topics_of_copies);
+        fragments!(names, "sqlite/sql": summary endpoint_columns not_cancelled next_history lease claimed topics_of_copies lease_horizon);
         Ok(names)
     }
 
@@ -127,6 +147,7 @@ impl Names {
         for (slot, suffix) in INDEXES_AND_TRIGGERS {
             names.set(slot, index(&table.derived(suffix)));
         }
+        names.set("is_cancellation", IS_CANCELLATION);
         names.set("is_first_attempt", is_first_attempt());
         names.set("headers_bytes_max", HEADERS_BYTES_MAX.to_string());
         names.set("reserved_headers", RESERVED_HEADERS.map(literal).join(", "));

@@ -1,32 +1,51 @@
--- Cancels the messages of a topic and key, and their fan-out copies. Counts those that were never attempted in
--- @outbox_cancelled, those that were in @outbox_attempted, and those that are in flight in @outbox_in_flight.
+-- Cancels the messages of a topic and key, and their copies for subscribers and endpoints. Counts those that were never
+-- attempted in @outbox_cancelled, those that were in @outbox_attempted, and those that are in flight in @outbox_in_flight.
 create /*M! or replace */ procedure /*!80029 if not exists */ {cancel}(
     old_topic longtext character set utf8mb4,
     old_key longtext character set utf8mb4
 )
-comment 'outboxd revision 3'
+comment 'outboxd revision 14'
 modifies sql data
 sql security invoker
 begin
-    declare cancelled, attempted, in_flight integer default 0;
+    declare cancelled, attempted, in_flight, missing integer default 0;
+    declare row_topic varbinary(1001) default left(cast(old_topic as binary), 1001);
+    declare series_key varbinary(1001) default left(cast(old_key as binary), 1001);
     -- A message in flight is locked only to free its dedup key, since the settles of other messages would wait for it.
     declare candidates cursor for
-        select m.id, m.topic, m.state <> 'processing' or m.dedup_key is not null
+        select m.id, m.topic, m.state <> 'processing' or m.dedup_key is not null, if(m.topic = row_topic, null, {original_id}), {series_id}
         from {table} as m force index (waiting)
-        where m.`key` = cast(old_key as binary)
+        where m.`key` = series_key
             and m.phase in ('live', 'held')
-            and (
-                m.topic = cast(old_topic as binary)
-                or (
-                    substring(m.topic, instr(m.topic, '/') + 1) = cast(old_topic as binary)
-                    and json_contains_path(m.headers, 'one', '$."outboxd-original"')
-                )
-            )
-        order by m.id;
+            and (m.topic = row_topic or (substring(m.topic, instr(m.topic, '/') + 1) = row_topic and {original_id} is not null))
+        union all
+        -- "distinct" skips from topic to topic in the index.
+        select m.id, m.topic, m.state <> 'processing' or m.dedup_key is not null, {original_id}, {series_id}
+        from (select distinct topic from {table} force index (due)) as t
+        straight_join (select _binary 'live' as phase union all select _binary 'held') as p
+        straight_join {table} as m force index (due) on m.topic = t.topic and m.phase = p.phase
+        where t.topic like '%/@endpoints'
+            and {original_key} = series_key
+            and {original_topic} = row_topic
+        order by 1;
     {preconditions};
     if old_topic is null or old_key is null then
         signal sqlstate '22004' set message_text = 'cancel needs a topic and a key; cancel a message without a key by its ID';
     end if;
     {withdraw};
+    -- A message that another transaction has deleted meanwhile may have a replacement, which only a locking read finds.
+    if missing > 0 then
+        begin
+            declare candidates cursor for
+                select m.id, m.topic, true, null, {series_id}
+                from {table} as m force index (waiting)
+                where m.`key` = series_key
+                    and m.topic = row_topic
+                    and m.phase in ('live', 'held')
+                    and (select 1 from {control} as c where c.topic = m.topic and c.`key` = {own_id}) is null
+                for update;
+            {withdraw};
+        end;
+    end if;
     set @outbox_cancelled = cancelled, @outbox_attempted = attempted, @outbox_in_flight = in_flight;
 end;

@@ -11,22 +11,22 @@ create /*M! or replace */ procedure /*!80029 if not exists */ {replace}(
     max_wait_ms bigint,
     expires_ms bigint
 )
-comment 'outboxd revision 5'
+comment 'outboxd revision 16'
 modifies sql data
 sql security invoker
 begin
-    declare cancelled, attempted, in_flight integer default 0;
-    declare row_topic, row_key varbinary(1001);
+    declare cancelled, attempted, in_flight, missing integer default 0;
+    declare row_topic, row_key, series_key varbinary(1001);
     declare last_id, old_spared_id, seen_last_id, seen_spared_id, new_spared_id binary(16);
     declare last_state, spared_state varchar(7);
     declare moment, old_first_at, old_due_at, new_first_at, new_due_at datetime(6);
     declare was_forced, new_is_forced boolean;
     declare candidates cursor for
-        select old_spared_id, row_topic, spared_state in ('new', 'failed') is true
+        select old_spared_id, row_topic, true, null, null
         from dual
-        where old_spared_id is not null and not old_spared_id <=> new_spared_id
+        where spared_state = 'failed'
         union all
-        select last_id, row_topic, last_state in ('new', 'failed') is true
+        select last_id, row_topic, last_state in ('new', 'failed') is true, null, null
         from dual
         where last_id is not null and not last_id <=> new_spared_id;
     declare continue handler for not found begin end;

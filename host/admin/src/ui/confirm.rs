@@ -43,6 +43,7 @@ pub async fn show(
     // A delivered message has no cause or reason, and the next page should show that it was delivered.
     let afterwards =
         ["state", "cause", "reason", "failed"].iter().fold(terms.clone(), |terms, name| terms.with(name, &[]));
+    let copies = failed_copies(&admin, &terms, "/confirm/redrive").await;
     let body = html! {
         form.panel.pad.question method="post" action=(url(format!("/do/messages/{}", action.as_str()))) {
             (csrf_field())
@@ -60,7 +61,7 @@ pub async fn show(
                 }
             }
             (caveats(&selected.caveats, &terms))
-            @if action == Action::Redrive { (failed_copies(&admin, &terms, "/confirm/redrive")) }
+            @if action == Action::Redrive { (copies) }
             @if action == Action::Discard && !search.takes(MessageState::Dead) {
                 p.hint {
                     "Dead letters are not included. "

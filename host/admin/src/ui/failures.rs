@@ -34,6 +34,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     groups.retain(|group| query.causes.is_empty() || query.causes.contains(&group.cause));
     keep_at(&mut groups, &activity, at);
     let terms: Terms = topics.iter().map(|topic| ("topic", topic)).collect();
+    let copies = failed_copies(&admin, &terms, "/failures").await;
     let body = html! {
         div.head {
             h1 {
@@ -47,7 +48,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
             (source(&activity)) " Dead and waiting messages are counted regardless of age. "
             @if at.is_some() || !fields.terms().is_empty() { a href=(url("/failures")) { "Show all failures" } }
         }
-        (failed_copies(&admin, &terms, "/failures"))
+        (copies)
         @if more { p.caveat { "Only the newest undelivered messages were grouped, so these counts are too low. A redrive counts its messages again." } }
         @if groups.is_empty() { p.panel.empty { "Nothing has failed." } } @else {
             ul.rows.panel { @for group in groups.iter().take(GROUPS_MAX) { (row(group, &terms)) } }
@@ -71,10 +72,12 @@ pub fn keep_at(groups: &mut Vec<Group>, activity: &Activity, at: Option<i64>) {
 }
 
 /// Links to the page at `path` for the failed copies of the topics in `terms`.
-pub fn failed_copies(admin: &Admin, terms: &Terms, path: &str) -> Markup {
-    let snapshot = admin.snapshot.load();
+pub async fn failed_copies(admin: &Admin, terms: &Terms, path: &str) -> Markup {
+    let snapshot = admin.snapshot.load_full();
+    let failed = copies::failed(&snapshot.topics, &terms.values("topic"));
+    let failed = copies::confirmed(&*admin.store, failed, |copies| copies.topic).await;
     html! {
-        @for copies in copies::failed(&snapshot.topics, &terms.values("topic")) {
+        @for copies in failed.unwrap_or_default() {
             p.caveat {
                 (text(&sentence(&copies.describe()), 600)) ". "
                 a href=(url(link_with(path, &terms.with("topic", &[copies.topic]), &[]))) { "Select the copies" }

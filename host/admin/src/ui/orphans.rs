@@ -6,12 +6,14 @@ use outboxd_plugin::PluginInfo;
 use super::layout::text;
 use crate::Admin;
 use crate::operations::format::sentence;
-use crate::operations::orphans::find;
+use crate::operations::copies::confirmed;
+use crate::operations::orphans::{Orphans, find};
 
-pub fn list(admin: &Admin, plugins: &[PluginInfo]) -> Markup {
+pub async fn list(admin: &Admin, plugins: &[PluginInfo]) -> Markup {
     let broken = plugins.iter().filter(|plugin| plugin.error.is_some());
     let broken: Vec<String> = broken.map(|plugin| plugin.name.clone()).collect();
     let found = find(&admin.snapshot.load().topics, |topic| admin.handlers.route(topic).is_some(), &broken);
+    let found = confirmed(&*admin.store, found, Orphans::topic).await.unwrap_or_default();
     html! {
         @if !found.is_empty() {
             div #orphans .panel.pad {

@@ -27,6 +27,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     let shown = if period == Period::Hour { hour.clone() } else { activity(&admin, period, &[]).await };
     let (topics, loaded, brokers) = (by_need(&admin, &shown), (admin.plugins)(), admin.brokers.list());
     let scheduled = crate::schedules::list(&admin).await;
+    let orphans = orphans::list(&admin, &loaded).await;
     let body = html! {
         div #live-verdict data-live { (verdict(&admin.snapshot.load(), &topics, &loaded, &brokers, &hour)) }
         section #live-activity data-live aria-labelledby="activity" {
@@ -50,7 +51,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         (brokers::section(&brokers))
         section aria-labelledby="plugins" {
             div.head { h2 #plugins { "Plugins on this relay" } a.button href=(url("/try")) { "Try a plugin…" } }
-            div #live-plugins data-live { (orphans::list(&admin, &loaded)) (plugins::list(&loaded)) }
+            div #live-plugins data-live { (orphans) (plugins::list(&loaded)) }
         }
     };
     Ok(Page::new("Overview", body))

@@ -3,7 +3,7 @@
 //! It is read by itself, because [`super::Manifest`] is released and cannot get another field.
 
 use outboxd_base::toml_reader::Reader;
-use outboxd_core::endpoint_rules::COPY_TOPIC_SUFFIX;
+use outboxd_core::CopyTopic;
 use outboxd_core::{Draft, TopicPattern};
 
 const KEY: &str = "dead_letter_topic";
@@ -17,7 +17,7 @@ pub(super) fn read(reader: &Reader) -> Option<String> {
     let retry = reader.section("retry");
     let topic = retry.string(KEY)?;
     let checked = match TopicPattern::parse(&topic) {
-        Ok(TopicPattern::Exact(_)) if !topic.ends_with(COPY_TOPIC_SUFFIX) => {
+        Ok(TopicPattern::Exact(_)) if !CopyTopic::is_for_endpoints(&topic) => {
             Draft { topic: topic.clone(), payload: "{}".into(), ..Draft::default() }.check(u64::MAX)
         }
         Ok(_) => Err(format!("{topic:?} cannot be published to; name one topic, such as \"orders.dead\"")),

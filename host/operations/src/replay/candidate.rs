@@ -1,9 +1,8 @@
 //! A message, with the facts that decide whether and how it is replayed.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
-use outboxd_core::endpoint_rules::COPY_TOPIC_SUFFIX;
-use outboxd_core::{MessageId, ORIGINAL_HEADER, Reason, Routing, State};
+use outboxd_core::{CopyTopic, Lineage, MessageId, Reason, Routing, State};
 use outboxd_store::{Extent, Listed, OutboxAdmin, ReplayFacts, StoreError};
 
 #[derive(Clone, Debug)]
@@ -41,20 +40,35 @@ impl Candidate {
                 key: summary.key,
             })
         };
-        Ok(store.listed(ids, Extent::CAUSES).await?.into_iter().rev().filter_map(candidate).collect())
+        let mut messages = Vec::from_iter(store.listed(ids, Extent::CAUSES).await?.into_iter().rev().filter_map(candidate));
+        // Only the original expires if it is replaced or cancelled after a copy was delivered.
+        let delivered_original = |message: &Candidate| message.original().filter(|_| message.state == State::Delivered);
+        let originals: Vec<MessageId> = messages.iter().filter_map(delivered_original).collect();
+        if !originals.is_empty() {
+            let originals = store.replays()?.replay_facts(&originals).await?;
+            let expired: HashSet<MessageId> = originals.iter().filter(|one| one.is_expired).map(|one| one.id).collect();
+            for message in &mut messages {
+                message.is_expired |= delivered_original(message).is_some_and(|id| expired.contains(&id));
+            }
+        }
+        Ok(messages)
     }
 
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(given, _)| given == name).map(|(_, value)| value.as_str())
     }
 
+    pub fn lineage(&self) -> Lineage<'_> {
+        Lineage::decode(&self.topic, self.key.as_deref(), |name| self.header(name))
+    }
+
     /// The message that this one is a copy of.
     pub fn original(&self) -> Option<MessageId> {
-        self.header(ORIGINAL_HEADER).filter(|_| self.topic.contains('/'))?.parse().ok().map(MessageId)
+        self.lineage().original()?.message_id()
     }
 
     pub fn is_endpoint_copy(&self) -> bool {
-        self.topic.ends_with(COPY_TOPIC_SUFFIX)
+        CopyTopic::is_for_endpoints(&self.topic)
     }
 
     /// Whether delivering it again would copy it to all subscribers or endpoints. Its history decides if none of the

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use outboxd_core::endpoint_rules::{ENDPOINT_HEADER, TENANT_HEADER, TOPIC_HEADER};
-use outboxd_core::{EndpointCopy, MessageId, ORIGINAL_HEADER, Original, Routing, TenantSource, endpoint_wants};
+use outboxd_core::endpoint_rules::{ENDPOINT_HEADER, TENANT_HEADER};
+use outboxd_core::{EndpointCopy, Lineage, MessageId, Original, Routing, TenantSource, endpoint_wants};
 use outboxd_store::{Endpoint, EndpointState, NewCopy, Search};
 use sha2::{Digest as _, Sha256};
 
@@ -66,7 +66,7 @@ impl Recipient {
         match self {
             Recipient::Subscriber(_) => true,
             Recipient::Endpoint(endpoint, _) => {
-                copy.header(TOPIC_HEADER).is_some_and(|topic| endpoint_wants(&endpoint.topics, topic))
+                copy.lineage().original().is_some_and(|of| endpoint_wants(&endpoint.topics, of.topic))
             }
         }
     }
@@ -84,7 +84,7 @@ impl Recipient {
         };
         match self {
             Recipient::Subscriber(plugin) if plugin.subscribes_to(topic) => {
-                vec![copy(plugin.topic_of_copy(topic), None, vec![(ORIGINAL_HEADER.into(), id)])]
+                vec![copy(plugin.topic_of_copy(topic), None, vec![Lineage::header_of_copies(message.id)])]
             }
             Recipient::Endpoint(endpoint, plugins) if is_for(endpoint, message) => {
                 let key = message.key.as_deref();

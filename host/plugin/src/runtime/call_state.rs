@@ -6,7 +6,7 @@ use std::time::Instant;
 use outboxd_base::endpoints::Recipient;
 use outboxd_base::handler::{CallControl, Checkpoints};
 use outboxd_base::redact::Redactor;
-use outboxd_core::{Claim, Message, ORIGINAL_HEADER, Subscription, TopicPattern};
+use outboxd_core::{Claim, Lineage, Message, Subscription, TopicPattern};
 use outboxd_egress::{CallEgress, Gateway, SendIds, SentKeys};
 use tokio_util::sync::CancellationToken;
 use wasmtime::component::ResourceTable;
@@ -60,10 +60,10 @@ impl CallSetup {
         let topic = &*message.topic;
         let own = self.subscriptions.iter().find_map(|subscription| subscription.original(&self.plugin, topic));
         let taken_over = || {
-            let (_, original) = topic.split_once('/')?;
-            let handles = self.subscriptions.iter().any(|subscription| subscription.matches(original))
-                || self.topics.iter().any(|pattern| pattern.matches(original));
-            (handles && message.headers.iter().any(|(name, _)| name == ORIGINAL_HEADER)).then_some(original)
+            let Lineage::Copy { of, .. } = Lineage::of(message) else { return None };
+            let handles = self.subscriptions.iter().any(|subscription| subscription.matches(of.topic))
+                || self.topics.iter().any(|pattern| pattern.matches(of.topic));
+            handles.then_some(of.topic)
         };
         own.or_else(taken_over).unwrap_or(topic)
     }

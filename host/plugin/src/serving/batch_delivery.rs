@@ -205,7 +205,7 @@ impl Member {
         self.respond(Called { handled, evidence, contacts: call.contacts.clone() });
     }
 
-    fn respond(self, called: Called) {
+    pub(super) fn respond(self, called: Called) {
         // The attempt is gone only if the relay is.
         self.respond.send(called).ok();
     }

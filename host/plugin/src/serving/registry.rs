@@ -8,15 +8,15 @@ use std::time::{Duration, SystemTime};
 use arc_swap::ArcSwap;
 use outboxd_base::handler::{Handler, Handlers, Route};
 use outboxd_base::schedule::Schedule;
-use outboxd_core::endpoint_rules::{COPY_TOPIC_SUFFIX, TEST_TOPIC};
-use outboxd_core::{Admission, BatchLimits, Order, RetryPolicy, Spreading, Subscription, TopicPattern};
+use outboxd_core::endpoint_rules::TEST_TOPIC;
+use outboxd_core::{Admission, BatchLimits, CopyTopic, Order, RetryPolicy, Subscription, TopicPattern};
 use parking_lot::Mutex;
 
 use super::canary::{Canary, CanaryHandler};
 use super::canary_progress::Decision;
 use super::endpoints::{EndpointDelivery, EndpointFanOut};
 use super::guest::Guest;
-use super::subscribers::{Declared, FAN_OUT_PLUGIN, FanOut, fan_out, is_disowned};
+use super::subscribers::{Declared, FAN_OUT_PLUGIN, FanOut, is_disowned};
 use super::usage::count_reload;
 use super::version::Version;
 use crate::cache::Cache;
@@ -157,8 +157,8 @@ impl Registry {
     /// Returns the route of a topic that has subscribers.
     fn fan_out_route(&self, topic: &str, set: &PluginSet) -> Option<Route> {
         let serving: Vec<&Version> = set.plugins.iter().map(|plugin| &*plugin.version).collect();
-        let Spreading { copies, order } = fan_out(topic, &serving, &self.declared.load())?;
-        Some(self.copying_route(Arc::new(FanOut(copies)), order))
+        let (fan_out, order) = FanOut::of(topic, &serving, &self.declared.load())?;
+        Some(self.copying_route(Arc::new(fan_out), order))
     }
 
     /// Returns the route of a plugin's own topics, if it delivers to endpoints.
@@ -230,7 +230,7 @@ impl Handlers for Registry {
         if is_disowned(&plugin.version.name, topic, &self.declared.load()) {
             return None;
         }
-        match (plugin.version.manifest.endpoints.is_some(), topic.ends_with(COPY_TOPIC_SUFFIX)) {
+        match (plugin.version.manifest.endpoints.is_some(), CopyTopic::is_for_endpoints(topic)) {
             (true, false) => return self.endpoint_fan_out_route(plugin),
             // The manifest has lost its `endpoints`. The copies wait, rather than go to the plugin's own URL.
             (false, true) => return None,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use outboxd_base::handler::{CallControl, Handled, Handler};
-use outboxd_core::{Claim, FollowUp, Order, Outcome, Spreading, Subscription, TopicPattern};
+use outboxd_core::{Blame, Claim, CopyTopic, FollowUp, Lineage, Order, Outcome, Reason, Spreading, Subscription, TopicPattern};
 
 use super::version::Version;
 use crate::manifest::Manifest;
@@ -82,26 +82,55 @@ pub(super) fn is_disowned(owner: &str, topic: &str, declared: &[Declared]) -> bo
     })
 }
 
-/// Returns the copies to make for `topic`, or `None` if no running version subscribes to it yet.
-pub(super) fn fan_out(topic: &str, serving: &[&Version], declared: &[Declared]) -> Option<Spreading> {
+/// Returns who gets a copy of `topic`. That is nobody unless a running version subscribes to it.
+fn recipients<'a>(topic: &str, serving: &[&'a Version], declared: &'a [Declared]) -> Vec<(&'a str, Order)> {
     // A version whose manifest was removed or renamed only delivers the copies that it has.
     let subscribes = |version: &&&Version| {
         version.manifest.subscriptions.iter().any(|subscription| subscription.matches(topic))
             && declared.iter().any(|declared| *declared.name == *version.name)
     };
-    let mut present = serving.iter().filter(subscribes).peekable();
-    present.peek()?;
-    let present = present.map(|version| (&*version.name, version.manifest.order));
-    let awaited = declared.iter().filter_map(|declared| Some((&*declared.name, declared.wants(topic)?)));
-    Some(Spreading::to(present.chain(awaited), topic))
+    let present = serving.iter().filter(subscribes).map(|version| (&*version.name, version.manifest.order));
+    let mut recipients: Vec<_> = present.collect();
+    if !recipients.is_empty() {
+        recipients.extend(declared.iter().filter_map(|declared| Some((&*declared.name, declared.wants(topic)?))));
+    }
+    recipients
 }
 
 /// Delivers a message by publishing its copies.
-pub(super) struct FanOut(pub(super) Vec<FollowUp>);
+pub(super) struct FanOut {
+    of_original: Vec<FollowUp>,
+    /// A subscription can match the topic of copies that have lost their plugin. Whoever subscribes to their original has
+    /// had that event, and another copy could match the subscription again, without end.
+    of_copy: Vec<FollowUp>,
+}
+
+impl FanOut {
+    /// Returns the handler of `topic` and its order, or `None` if its messages have to wait.
+    pub(super) fn of(topic: &str, serving: &[&Version], declared: &[Declared]) -> Option<(FanOut, Order)> {
+        let recipients_of = |topic| recipients(topic, serving, declared);
+        let waits_for_its_plugin = match CopyTopic::parse(topic) {
+            Some(CopyTopic::Subscriber { name, original }) => recipients_of(original).iter().any(|(one, _)| *one == name),
+            Some(CopyTopic::Endpoints { .. }) => true,
+            None => false,
+        };
+        let all = Some(recipients_of(topic)).filter(|all| !all.is_empty() && !waits_for_its_plugin)?;
+        let originals = std::iter::successors(CopyTopic::original_of(topic), |topic| CopyTopic::original_of(topic));
+        let served: Vec<&str> = originals.flat_map(recipients_of).map(|(name, _)| name).collect();
+        let new = all.iter().copied().filter(|(name, _)| !served.contains(name));
+        let (of_copy, Spreading { copies, order }) = (Spreading::to(new, topic).copies, Spreading::to(all, topic));
+        Some((FanOut { of_original: copies, of_copy }, order))
+    }
+}
 
 #[async_trait]
 impl Handler for FanOut {
-    async fn handle(&self, _: &Arc<Claim>, _: CallControl) -> Handled {
-        Handled { follow_ups: self.0.clone(), ..Handled::new(Outcome::Success) }
+    async fn handle(&self, claim: &Arc<Claim>, _: CallControl) -> Handled {
+        let copies = if Lineage::of(&claim.message) == Lineage::Original { &self.of_original } else { &self.of_copy };
+        if copies.is_empty() {
+            let error = "no plugin handles this copy, and the subscribers of its topic already got the original".into();
+            return Handled::new(Outcome::Fault { reason: Reason::Unrouted, error, blame: Blame::Host });
+        }
+        Handled { follow_ups: copies.clone(), ..Handled::new(Outcome::Success) }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use outboxd_base::handler::{CheckpointError, Checkpoints};
-use outboxd_core::{Checkpoint, Held, LeaseStatus};
+use outboxd_core::{Checkpoint, Held, LeaseStatus, MessageId};
 use outboxd_store::{OutboxStore, StoreError};
 use tokio::runtime::Handle;
 
@@ -27,6 +27,12 @@ impl Checkpoints for LeasedCheckpoints {
 
     async fn write(&self, checkpoint: Checkpoint) -> Result<(), CheckpointError> {
         self.fenced(|store, held| async move { Ok((store.save(held, &checkpoint).await?, ())) }).await
+    }
+
+    async fn cancelled(&self, ids: Vec<MessageId>) -> Vec<MessageId> {
+        let store = self.store.clone();
+        let read = self.threads.spawn(async move { store.cancelled(&ids).await.unwrap_or_default() });
+        read.await.unwrap_or_default()
     }
 }
 

@@ -172,6 +172,10 @@ impl OutboxStore for Metered {
         self.inner.saved(held).await
     }
 
+    async fn cancelled(&self, ids: &[outboxd_core::MessageId]) -> Result<Vec<outboxd_core::MessageId>, StoreError> {
+        self.inner.cancelled(ids).await
+    }
+
     fn endpoints(&self) -> Option<&dyn outboxd_store::OutboxEndpoints> {
         self.inner.endpoints()
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use metrics::{Label, gauge};
-use outboxd_core::endpoint_rules::COPY_TOPIC_SUFFIX;
+use outboxd_core::CopyTopic;
 use outboxd_store::{EndpointCounts, OutboxAdmin, StoreError, TopicStats, TopicWaits};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -44,7 +44,7 @@ impl Waits {
         let may_wait = |stats: &TopicStats| stats.held > 0 || (stats.live() > 0 && stats.last_error.is_some());
         self.topics = if counts.iter().any(may_wait) { store.waits().await? } else { Vec::new() };
         self.read_at = Some(Instant::now());
-        if self.endpoints.is_some() || counts.iter().any(|stats| stats.topic.ends_with(COPY_TOPIC_SUFFIX)) {
+        if self.endpoints.is_some() || counts.iter().any(|stats| CopyTopic::is_for_endpoints(&stats.topic)) {
             self.endpoints = Some(store.endpoint_counts(NEWLY_FAILING_FOR).await?);
         }
         Ok(())

@@ -48,7 +48,8 @@ async fn messages(options: StoreOptions, folder: &Folder, retention: Option<Dura
     let topics = store.admin.stats().await.ok()?;
     let waiting = waiting(&topics, |topic| folder.routes(topic));
     let retention = retention::examine(&*store.admin, retention).await;
-    Some(std::iter::once(waiting).chain(folder.orphans(&topics)).chain(retention).collect())
+    let orphans = folder.orphans(&*store.admin, &topics).await;
+    Some(std::iter::once(waiting).chain(orphans).chain(retention).collect())
 }
 
 /// Milliseconds after which a due message counts as late. docs/deploy/alerts.yml uses the same limit.

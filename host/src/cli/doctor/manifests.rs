@@ -3,11 +3,12 @@
 use std::fs;
 use std::path::PathBuf;
 
-use outboxd_admin::operations::orphans;
+use outboxd_admin::operations::copies;
+use outboxd_admin::operations::orphans::{self, Orphans};
 use outboxd_base::input::{self, SETTINGS_BYTES_MAX};
 use outboxd_core::endpoint_rules::TEST_TOPIC;
 use outboxd_plugin::{Flaw, Manifest, ManifestFile, ManifestRules};
-use outboxd_store::{Finding, TopicStats};
+use outboxd_store::{OutboxAdmin, Finding, TopicStats};
 
 use crate::config::Config;
 
@@ -77,12 +78,13 @@ impl Folder {
     }
 
     /// Reports the subscribers' copies that no plugin handles.
-    pub fn orphans(&self, topics: &[TopicStats]) -> Vec<Finding> {
+    pub async fn orphans(&self, store: &dyn OutboxAdmin, topics: &[TopicStats]) -> Vec<Finding> {
         let lacks_component =
             |file: &ManifestFile| !outboxd_plugin::is_plugin(&file.path) && !outboxd_files::has_code(&file.path);
         let broken = self.files.iter().filter(|file| file.flaw.is_some() || lacks_component(file));
         let broken: Vec<String> = broken.map(|file| file.name().to_owned()).collect();
         let found = orphans::find(topics, |topic| self.routes(topic), &broken);
+        let found = copies::confirmed(store, found, Orphans::topic).await.unwrap_or_default();
         let findings = found.iter().take(ORPHANS_MAX).map(|orphans| {
             let advice =
                 format!("to deliver them, {}; to drop them, run: {}", orphans.to_deliver(), orphans.to_discard());

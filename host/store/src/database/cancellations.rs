@@ -1,39 +1,81 @@
 //! Implements [`Cancellations`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use outboxd_core::MessageId;
+use outboxd_core::{Ancestors, MessageId};
+use serde_json::json;
 
 use super::{Database, Reader, query};
 use crate::StoreError;
-use crate::cancellations::{Cancellation, Cancellations, Step, parse};
+use crate::cancellations::{Cancellation, Cancellations, Descendant, Fate, Kind, Step};
+use crate::row::headers;
+use crate::text::Text;
+
+/// Topic, key, whether the message is undelivered, when it was delivered, and whether a plugin did that.
+type CancellationRow = (Text, Text, bool, Option<i64>, bool);
 
 #[async_trait]
 impl<D: Database> Cancellations for D {
-    async fn cancellations(&self, limit: u32) -> Result<Vec<Cancellation>, StoreError> {
-        self.rows_for(Reader::Maintenance, query!(self.sql().cancellations, limit)).await.map(parse)
+    async fn cancellations(&self, limit: u32) -> Result<Vec<(Cancellation, Fate)>, StoreError> {
+        let rows = self.rows_for(Reader::Maintenance, query!(self.sql().cancellations, limit)).await?;
+        let parse = |(topic, key, is_undelivered, delivered_at_ms, was_handled): CancellationRow| {
+            let fate = match delivered_at_ms {
+                _ if is_undelivered => Fate::Undelivered,
+                Some(_) if was_handled => Fate::Handled,
+                Some(at_ms) => Fate::Copied { at_ms },
+                None => Fate::Gone,
+            };
+            Some((Cancellation::parse(topic.0, &key.0)?, fate))
+        };
+        Ok(rows.into_iter().filter_map(parse).collect())
+    }
+
+    async fn descendants(&self, of: &[Cancellation], dead_since_ms: Option<i64>) -> Result<Vec<Descendant>, StoreError> {
+        let ids = Vec::from_iter(of.iter().map(|one| one.id.to_string()));
+        let series_key = |one: &Cancellation| if let Kind::Series { key } = &one.kind { Some(key.clone()) } else { None };
+        let keys = Vec::from_iter(BTreeSet::from_iter(of.iter().filter_map(series_key)));
+        let search = query!(self.sql().descendants, topics(of), ids, keys, dead_since_ms.map(|ms| ms.max(0)));
+        let parse = |(topic, id, is_dead, stored): (Text, Text, bool, Text)| {
+            let stored = headers(&stored.0);
+            let header = |name: &str| stored.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+            let ancestors = Ancestors::decode(&topic.0, None, header);
+            Some(Descendant { id: MessageId(id.0.parse().ok()?), is_dead, ancestors, topic: topic.0 })
+        };
+        Ok(self.rows_for(Reader::Maintenance, search).await?.into_iter().filter_map(parse).collect())
     }
 
     async fn perform(&self, step: Step, cancellations: &[Cancellation]) -> Result<u64, StoreError> {
-        let topics = Vec::from_iter(BTreeSet::from_iter(cancellations.iter().map(|one| one.topic.clone())));
-        let ids: Vec<MessageId> = cancellations.iter().map(|one| one.id).collect();
+        let (sql, ids) = (self.sql(), Vec::from_iter(cancellations.iter().map(|one| one.id)));
         match step {
             Step::Remove => self.remove_cancelled(&ids).await,
             Step::FreeKeys => {
-                let freed = self.execute(query!(self.sql().cancel_free_keys, topics, &ids[..])).await?;
+                let freed = self.execute(query!(sql.cancel_free_keys, topics(cancellations), &ids[..])).await?;
                 Ok(if freed > 0 { self.waking(freed) } else { 0 })
             }
-            Step::CancelCopies => self.cancel_copies(topics, &ids).await,
-            Step::Forget => {
-                let mut forgotten = 0;
-                for topic in topics {
-                    let keys = Vec::from_iter(cancellations.iter().filter(|one| one.topic == topic).map(Cancellation::key));
-                    // Most of the messages were deleted by their producers, and count as dead rows too.
-                    forgotten += self.change_messages(query!(self.sql().cancel_forget, topic, keys)).await?;
+            Step::Expire => self.change_messages(query!(sql.cancel_expire, &ids[..])).await,
+            Step::Record | Step::Forget => {
+                let (mut keys, mut changed) = (BTreeMap::<&str, Vec<String>>::new(), 0);
+                cancellations.iter().for_each(|one| keys.entry(&one.topic).or_default().push(one.key()));
+                for (topic, keys) in keys {
+                    changed += match step {
+                        Step::Record => self.execute(query!(sql.cancel_record, topic, json!(keys).to_string())).await?,
+                        // Most of the messages were deleted by their producers, and count as dead rows too.
+                        _ => self.change_messages(query!(sql.cancel_forget, topic, keys)).await?,
+                    };
                 }
-                Ok(forgotten)
+                Ok(changed)
             }
         }
     }
+}
+
+/// Implements [`crate::OutboxStore::cancelled`].
+pub(crate) async fn cancelled(database: &impl Database, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+    let rows: Vec<(Text,)> = database.rows_for(Reader::Attempt, query!(database.sql().cancelled, ids)).await?;
+    Ok(rows.into_iter().filter_map(|(id,)| id.0.parse().ok().map(MessageId)).collect())
+}
+
+fn topics(cancellations: &[Cancellation]) -> Vec<String> {
+    Vec::from_iter(BTreeSet::from_iter(cancellations.iter().map(|one| one.topic.clone())))
 }

@@ -2,7 +2,7 @@
 //! parameters, and says in [`Database`] how to run them.
 
 mod admin;
-mod cancellations;
+pub(crate) mod cancellations;
 mod endpoints;
 mod records;
 mod replay;
@@ -167,10 +167,6 @@ pub(crate) trait Database: Send + Sync {
 
     async fn remove_cancelled(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
         self.execute(query!(self.sql().cancel_remove, ids)).await
-    }
-
-    async fn cancel_copies(&self, topics: Vec<String>, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.execute(query!(self.sql().cancel_copies, topics, ids)).await
     }
 
     async fn release_held(&self, topic: &str, limit: u32) -> Result<u64, StoreError>;

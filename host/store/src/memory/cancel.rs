@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::{MessageId, ORIGINAL_HEADER, State};
+use outboxd_core::{Ancestors, Lineage, MessageId, State};
 
 use super::{MemoryMessage, MemoryStore, Row, Table};
 use crate::StoreError;
-use crate::cancellations::{Cancellation, Cancellations, Kind, Step};
+use crate::cancellations::{Cancellation, Cancellations, Descendant, Fate, Kind, Step};
 use crate::row::milliseconds;
 
 /// The messages that a cancel found.
@@ -43,24 +43,42 @@ enum Progress {
 }
 
 impl MemoryStore {
-    /// Cancels the messages of a topic and key, and their fan-out copies.
+    /// Cancels the messages of a topic and key, their copies, and the follow-ups with that topic and key of those in flight.
     pub fn cancel(&self, topic: &str, key: &str) -> MemoryCancelled {
-        self.table().cancel_where(|_, row| {
-            let is_copy = row.original().is_some_and(|(original, _)| original == topic);
-            row.key.as_deref() == Some(key) && (row.topic == topic || is_copy)
-        })
+        let mut table = self.table();
+        let mut found = Vec::new();
+        for (id, row) in table.unfinished() {
+            let original = row.lineage().original().filter(|of| of.topic == topic && of.key == Some(key));
+            if original.is_some() || (row.topic == topic && row.key.as_deref() == Some(key)) {
+                let original = original.and_then(|of| of.message_id());
+                let series = (row.state == State::Processing).then(|| row.ancestors().series.or(original).unwrap_or(id));
+                found.push((id, original, series));
+            }
+        }
+        for (_, original, series) in &found {
+            let kinds = [original.zip(Some(Kind::Copied)), series.zip(Some(Kind::Series { key: key.into() }))];
+            table.cancellations.extend(kinds.into_iter().flatten().map(|record| (record, topic.into())));
+        }
+        table.withdraw_all(found.into_iter().map(|(id, ..)| id))
     }
 
-    /// Cancels one message, or its fan-out copies if it was copied already.
+    /// Cancels one message, or its copies if it was copied already.
     pub fn cancel_id(&self, id: MessageId) -> MemoryCancelled {
-        self.table().cancel_where(|own, row| own == id || row.original().is_some_and(|(_, original)| original == id))
+        let mut table = self.table();
+        let matches = |(own, row): &(MessageId, &Row)| [Some(*own), row.ancestors().original, row.ancestors().via].contains(&Some(id));
+        let found: Vec<MessageId> = table.unfinished().filter(matches).map(|(id, _)| id).collect();
+        if let Some(original) = table.rows.get(&id).filter(|row| row.state == State::Delivered && !found.is_empty()) {
+            let topic = original.topic.clone();
+            table.cancellations.insert((id, Kind::Copied), topic);
+        }
+        table.withdraw_all(found)
     }
 
     /// Publishes a message that supersedes the earlier ones with its topic and replace key.
     ///
     /// A message that has reached its maximum wait is spared. Otherwise the publishers of a busy key would keep it locked,
-    /// or delete it or its copies, before any relay could claim it. At most one message is spared, until it fails or the
-    /// next one takes its place.
+    /// or delete it or its copies, before any relay could claim it. No further one is spared while it waits for its
+    /// attempt. After that attempt the relays delete it, or pass its record on to its copies.
     pub fn replace(&self, replace_key: &str, message: MemoryMessage, max_wait: Option<Duration>) -> MessageId {
         let mut table = self.table();
         let (now, name) = (table.now(), (message.topic.clone(), replace_key.to_owned()));
@@ -81,7 +99,8 @@ impl MemoryStore {
         let key = message.key.clone().or_else(|| Some(replace_key.into()));
         let id = table.insert(MemoryMessage { key, ..message });
         table.rows.entry(id).and_modify(|row| row.available_at = due_at);
-        for superseded in [old.message_id, old.spared_id].into_iter().flatten().filter(|id| Some(*id) != spared_id) {
+        let failed = old.spared_id.filter(|_| spared == Progress::Failed);
+        for superseded in [old.message_id, failed].into_iter().flatten().filter(|id| Some(*id) != spared_id) {
             table.withdraw(name.0.clone(), superseded);
         }
         if let Some(newly_spared) = spared_id.filter(|id| Some(*id) == old.message_id) {
@@ -95,20 +114,30 @@ impl MemoryStore {
 }
 
 impl Row {
-    /// The topic and ID of the message that this is a fan-out copy of.
-    fn original(&self) -> Option<(&str, MessageId)> {
-        Some((self.topic.split_once('/')?.1, MessageId(self.headers.get(ORIGINAL_HEADER)?.parse().ok()?)))
+    pub(super) fn lineage(&self) -> Lineage<'_> {
+        Lineage::decode(&self.topic, self.key.as_deref(), |name| self.headers.get(name).map(String::as_str))
     }
 
-    fn is_finished(&self) -> bool {
-        matches!(self.state, State::Delivered | State::Dead)
+    fn ancestors(&self) -> Ancestors {
+        Ancestors::decode(&self.topic, self.key.as_deref(), |name| self.headers.get(name).map(String::as_str))
     }
 }
 
 impl Table {
     pub(super) fn is_cancelled(&self, id: MessageId, row: &Row) -> bool {
-        let is_recorded = |id| self.cancellations.contains_key(&(id, Kind::Started));
-        !self.cancellations.is_empty() && (is_recorded(id) || row.original().is_some_and(|(_, id)| is_recorded(id)))
+        if self.cancellations.is_empty() {
+            return false;
+        }
+        let (Ancestors { original, via, series }, is_recorded) = (row.ancestors(), |record| self.cancellations.contains_key(&record));
+        let had_attempt = row.attempts > u32::from(row.state == State::Processing);
+        let key = row.lineage().original().map_or(row.key.as_deref(), |of| of.key);
+        let is_withdrawn = |id| is_recorded((id, Kind::Started)) || (had_attempt && is_recorded((id, Kind::Spared)));
+        [Some(id), original, via].into_iter().flatten().any(is_withdrawn)
+            || series.zip(key).is_some_and(|(first, key)| is_recorded((first, Kind::Series { key: key.into() })))
+    }
+
+    fn unfinished(&self) -> impl Iterator<Item = (MessageId, &Row)> {
+        self.rows.iter().filter(|(_, row)| !matches!(row.state, State::Delivered | State::Dead)).map(|(id, row)| (*id, row))
     }
 
     pub(super) fn purge_replacements(&mut self, older_than: Duration, limit: u32) -> u64 {
@@ -132,17 +161,17 @@ impl Table {
         }
     }
 
-    fn cancel_where(&mut self, matches: impl Fn(MessageId, &Row) -> bool) -> MemoryCancelled {
-        let (mut counts, mut found) = (MemoryCancelled::default(), Vec::new());
-        for (id, row) in self.rows.iter().filter(|(id, row)| !row.is_finished() && matches(**id, row)) {
+    fn withdraw_all(&mut self, ids: impl IntoIterator<Item = MessageId>) -> MemoryCancelled {
+        let mut counts = MemoryCancelled::default();
+        for id in ids {
+            let row = &self.rows[&id];
             match row.state {
                 State::Processing => counts.in_flight += 1,
                 _ if row.attempts > 0 || row.reason.is_some() => counts.attempted += 1,
                 _ => counts.cancelled += 1,
             }
-            found.push((row.topic.clone(), *id));
+            self.withdraw(row.topic.clone(), id);
         }
-        found.into_iter().for_each(|(topic, id)| self.withdraw(topic, id));
         counts
     }
 
@@ -161,34 +190,44 @@ impl Table {
         self.cancellations.insert((id, kind), topic);
     }
 
-    fn cancellation(&self, id: MessageId, kind: Kind) -> Option<Cancellation> {
-        let row = self.rows.get(&id).filter(|_| kind != Kind::Deleted);
-        let is_in_flight = row.is_some_and(|row| row.state == State::Processing && row.available_at > self.now());
-        let remains = row.is_some_and(|row| row.state != State::Delivered);
-        let topic = self.cancellations.get(&(id, kind))?.clone();
-        let is_still_spared = kind == Kind::Spared && self.progress(Some(id)) == Progress::New;
-        (!is_in_flight && !is_still_spared).then_some(Cancellation { topic, id, remains, kind })
+    /// Returns `None` while the message is in flight, or is spared and waits for its attempt.
+    fn fate(&self, id: MessageId, kind: &Kind) -> Option<Fate> {
+        let Some(row) = self.rows.get(&id).filter(|_| *kind != Kind::Deleted) else { return Some(Fate::Gone) };
+        match (row.state, row.delivered_at) {
+            (State::Processing, _) if row.available_at > self.now() => None,
+            _ if *kind == Kind::Spared && self.progress(Some(id)) == Progress::New => None,
+            (State::Delivered, at_ms) => Some(Fate::Copied { at_ms: at_ms.unwrap_or_default() }),
+            _ => Some(Fate::Undelivered),
+        }
     }
 }
 
 #[async_trait]
 impl Cancellations for MemoryStore {
-    async fn cancellations(&self, limit: u32) -> Result<Vec<Cancellation>, StoreError> {
+    async fn cancellations(&self, limit: u32) -> Result<Vec<(Cancellation, Fate)>, StoreError> {
         let table = self.table();
-        Ok(table
-            .cancellations
-            .keys()
-            .filter_map(|&(id, kind)| table.cancellation(id, kind))
-            .take(limit as usize)
-            .collect())
+        let due = table.cancellations.iter().filter_map(|((id, kind), topic)| {
+            Some((Cancellation { id: *id, kind: kind.clone(), topic: topic.clone() }, table.fate(*id, kind)?))
+        });
+        Ok(due.take(limit as usize).collect())
+    }
+
+    async fn descendants(&self, _: &[Cancellation], _: Option<i64>) -> Result<Vec<Descendant>, StoreError> {
+        let descendant = |(id, row): (&MessageId, &Row)| Descendant {
+            topic: row.topic.clone(),
+            id: *id,
+            is_dead: row.state == State::Dead,
+            ancestors: row.ancestors(),
+        };
+        Ok(self.table().rows.iter().filter(|(_, row)| row.state != State::Delivered).map(descendant).collect())
     }
 
     async fn perform(&self, step: Step, cancellations: &[Cancellation]) -> Result<u64, StoreError> {
         let table = &mut *self.table();
         let (now, mut changed) = (table.now(), 0);
-        for &Cancellation { id, kind, .. } in cancellations {
+        for Cancellation { id, kind, topic } in cancellations.iter().cloned() {
             match step {
-                Step::Remove if table.cancellation(id, kind).is_some_and(|one| one.remains) => {
+                Step::Remove if table.fate(id, &kind) == Some(Fate::Undelivered) => {
                     changed += u64::from(table.rows.remove(&id).is_some());
                 }
                 Step::Remove => {}
@@ -202,17 +241,13 @@ impl Cancellations for MemoryStore {
                         self.signal.raise();
                     }
                 }
-                Step::CancelCopies => {
-                    let is_copy = |row: &Row| row.original().is_some_and(|(_, original)| original == id);
-                    let heads: Vec<MessageId> = table.keys.values().filter_map(|key| key.head).collect();
-                    let is_open = |id: &MessageId, row: &Row| {
-                        !row.is_finished() || (row.state == State::Dead && heads.contains(id))
-                    };
-                    for (copy, row) in table.rows.iter().filter(|(id, row)| is_copy(row) && is_open(id, row)) {
-                        changed +=
-                            u64::from(table.cancellations.insert((*copy, Kind::Started), row.topic.clone()).is_none());
+                Step::Expire => {
+                    if let Some(row) = table.rows.get_mut(&id).filter(|row| row.state == State::Delivered) {
+                        row.expires_at = Some(row.expires_at.map_or(now, |at| at.min(now)));
+                        changed += 1;
                     }
                 }
+                Step::Record => changed += u64::from(table.cancellations.insert((id, kind), topic).is_none()),
                 Step::Forget => changed += u64::from(table.cancellations.remove(&(id, kind)).is_some()),
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use outboxd_core::{Draft, MessageId, ORIGINAL_HEADER, endpoint_rules as rules};
+use outboxd_core::{CopyTopic, Draft, MessageId, endpoint_rules as rules};
 use serde_json::json;
 
 use super::{MemoryMessage, MemoryStore, Row, Table};
@@ -208,7 +208,7 @@ impl OutboxEndpoints for MemoryStore {
     ) -> Result<Vec<EndpointDelivery>, StoreError> {
         let table = self.table();
         let copies = table.rows.iter().rev().filter(|(copy_id, row)| {
-            row.topic.ends_with(rules::COPY_TOPIC_SUFFIX)
+            CopyTopic::is_for_endpoints(&row.topic)
                 && row.key.as_deref() == Some(id)
                 && row.headers.get(rules::TENANT_HEADER).is_some_and(|own| own == tenant)
                 && before.is_none_or(|before| **copy_id < before)
@@ -224,8 +224,8 @@ fn message(Draft { topic, key, payload, headers, .. }: Draft) -> MemoryMessage {
 fn delivery(id: MessageId, row: &Row) -> EndpointDelivery {
     EndpointDelivery::from(CopyRow {
         id: Text(id.to_string()),
-        original_id: row.headers.get(ORIGINAL_HEADER).cloned().map(Text),
-        original_topic: row.headers.get(rules::TOPIC_HEADER).cloned().map(Text),
+        original_id: row.lineage().original().map(|of| Text(of.id.into())),
+        original_topic: row.lineage().original().map(|of| Text(of.topic.into())),
         state: Text(row.state.as_str().into()),
         attempts: row.attempts.into(),
         created_at_ms: row.created_at,

@@ -171,20 +171,6 @@ impl Database for MySql {
         removed.await
     }
 
-    async fn cancel_copies(&self, topics: Vec<String>, ids: &[MessageId]) -> Result<u64, StoreError> {
-        let (topics, originals) = (list(topics), list(ids.iter().map(MessageId::to_string)));
-        // One statement, so that it finds a copy that changes its phase meanwhile.
-        let [live, held] = ["live", "held"].map(|phase| fill!(self.sql.cancel_copies, topics, originals, phase));
-        let dead = fill!(self.sql.cancel_dead_copies, topics, originals);
-        let copies: Vec<(Vec<u8>, Uuid)> =
-            self.people.rows(fill!("?1 union all ?2 union all ?3", live, held, dead)).await?;
-        if copies.is_empty() {
-            return Ok(0);
-        }
-        let rows = list(copies.iter().map(|(topic, id)| fill!("(?1, ?2)", topic, id.to_string())));
-        self.people.change(fill!(self.sql.cancel_record, rows)).await
-    }
-
     async fn release_held(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
         let topic = topic.to_owned();
         let changed = self.people.transact(move |session| {

@@ -36,7 +36,7 @@ crate::statement::statements! {
     span choose discard finished purge oldest_snapshot
     free_dedup_keys publish_copy publish_draft save saved may_insert
     scan scope matches contains add_tallies
-    cancel_dead_copies cancel_record old_replacements
+    old_replacements
     sleepers lock_sleepers held_first_attempts
     requeue
     versions enable_features record lock_migrations procedure_comment record_revision recorded_revision copy_grants

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::failure::{Past, Position, Sleeper};
-use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, Settlement};
+use outboxd_core::{MessageId, Checkpoint, Held, Lane, LeaseStatus, Settlement};
 use uuid::Uuid;
 
 use super::MySql;
@@ -59,6 +59,10 @@ impl OutboxStore for MySql {
     async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
         let mut rows = self.checkpoints.rows(fill!(self.sql.saved, held.id.0, held.lease_id.0)).await?;
         Ok(saved(rows.pop().map(|(column,)| column)))
+    }
+
+    async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+        crate::database::cancellations::cancelled(self, ids).await
     }
 
     fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {

@@ -36,6 +36,8 @@ const MIGRATIONS: &[Migration] = &[
 const REPEATABLE: &str = concat!(
     include_str!("../../../../migrations/postgres/repeatable.sql"),
     "\n",
+    include_str!("../../../../migrations/postgres/repeatable_cancel.sql"),
+    "\n",
     include_str!("../../../../migrations/postgres/repeatable_endpoints.sql")
 );
 

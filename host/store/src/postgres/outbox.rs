@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::failure::{Past, Pick, Position, Sleeper};
-use outboxd_core::{Checkpoint, Held, KEY_FAILURES_MAX, Lane, LeaseStatus, Order, Settlement};
+use outboxd_core::{MessageId, Checkpoint, Held, KEY_FAILURES_MAX, Lane, LeaseStatus, Order, Settlement};
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgRow;
 use uuid::Uuid;
@@ -74,6 +74,10 @@ impl OutboxStore for Postgres {
         let query = sqlx::query_scalar(AssertSqlSafe(self.sql.saved.clone())).persistent(self.prepared);
         let query = query.bind(held.id.0).bind(held.lease_id.0);
         self.checkpoints.run(move |connection| Box::pin(query.fetch_optional(connection))).await.map(saved)
+    }
+
+    async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+        crate::database::cancellations::cancelled(self, ids).await
     }
 
     fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {

@@ -32,10 +32,14 @@ const MIGRATIONS: &[Migration] = &[
 ];
 
 /// The objects that hold no data. Older ones are replaced without a new schema version.
-const REPEATABLE: &str = include_str!("../../../../migrations/sqlite/repeatable_endpoints.sql");
+const REPEATABLE: &str = concat!(
+    include_str!("../../../../migrations/sqlite/repeatable_cancel.sql"),
+    "\n",
+    include_str!("../../../../migrations/sqlite/repeatable_endpoints.sql")
+);
 
-/// The number in the comment of its trigger.
-const REVISION: i64 = 1;
+/// The number in the comment of the trigger for endpoints.
+const REVISION: i64 = 2;
 
 /// The oldest safe library: in earlier versions two connections that reset the WAL at once could lose a commit.
 const LIBRARY_MIN: (u32, u32, u32) = (3, 51, 3);

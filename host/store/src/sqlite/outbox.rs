@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::failure::{Past, Pick, Position, Sleeper};
-use outboxd_core::{Checkpoint, Held, Lane, LeaseId, LeaseStatus, Order, Settlement};
+use outboxd_core::{MessageId, Checkpoint, Held, Lane, LeaseId, LeaseStatus, Order, Settlement};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Connection};
 use tracing::warn;
@@ -67,6 +67,10 @@ impl OutboxStore for Sqlite {
         let query = sqlx::query_scalar(AssertSqlSafe(self.sql.saved.clone()));
         let query = query.bind(held.id.to_string()).bind(lease_text(held.lease_id));
         self.read(move |connection| Box::pin(query.fetch_optional(connection))).await.map(saved)
+    }
+
+    async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+        crate::database::cancellations::cancelled(self, ids).await
     }
 
     fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {

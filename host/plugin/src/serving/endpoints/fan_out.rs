@@ -8,7 +8,7 @@ use outboxd_base::handler::{CallControl, Handled, Handler};
 use outboxd_core::endpoint_rules::{ENDPOINT_HEADER, ENDPOINTS_PER_TENANT_MAX, TENANT_HEADER, TEST_TOPIC};
 use outboxd_core::failure::is_dead_letter_event;
 use outboxd_core::{
-    Claim, EndpointCopy, FollowUp, ORIGINAL_HEADER, Original, Outcome, Reason, TenantSource, endpoint_wants, one_line,
+    Claim, EndpointCopy, FollowUp, Lineage, Original, Outcome, Reason, TenantSource, endpoint_wants, one_line,
 };
 
 use super::{NO_OUTBOX, dead};
@@ -28,13 +28,12 @@ impl Handler for EndpointFanOut {
             let response_excerpt = Some("a dead-letter event is never sent to customer endpoints".into());
             return Handled { response_excerpt, ..Handled::new(Outcome::Success) };
         }
-        let header = |name: &str| message.headers.iter().find(|(known, _)| known == name).map(|(_, value)| &**value);
         let topic = self.version.code.setup.shown_topic(message);
         // A replay or a test event is for one endpoint. A test event cannot know where this manifest expects the tenant.
-        let only = header(ENDPOINT_HEADER);
+        let only = message.header(ENDPOINT_HEADER);
         let is_test = topic == TEST_TOPIC && only.is_some();
         let key = message.key.as_deref();
-        let tenant = if is_test { header(TENANT_HEADER) } else { self.tenant.of(key, &message.headers) };
+        let tenant = if is_test { message.header(TENANT_HEADER) } else { self.tenant.of(key, &message.headers) };
         let Some(tenant) = tenant else {
             let error = format!(
                 "it names no tenant: plugin {plugin} expects one in {}; publish it again with one",
@@ -60,14 +59,16 @@ impl Handler for EndpointFanOut {
         }
 
         let own_id = message.id.to_string();
-        let id = header(ORIGINAL_HEADER).filter(|_| topic != &*message.topic).unwrap_or(&own_id);
-        let original = Original { id, topic, key };
+        let (original, via) = match Lineage::of(message) {
+            Lineage::Copy { of, .. } if of.topic == topic => (of, Some(message.id)),
+            _ => (Original { id: &own_id, topic, key }, None),
+        };
         // Disabled endpoints get copies too. They become dead letters, which can be resent however short the retention is.
         let follow_ups: Vec<FollowUp> = endpoints
             .iter()
             .filter(|endpoint| only.is_none_or(|only| only == endpoint.id))
             .filter(|endpoint| is_test || endpoint_wants(&endpoint.topics, topic))
-            .map(|endpoint| FollowUp::EndpointCopy(EndpointCopy::new(plugin, &endpoint.id, tenant, original)))
+            .map(|endpoint| FollowUp::EndpointCopy(EndpointCopy::new(plugin, &endpoint.id, tenant, original).via(via)))
             .collect();
         let response_excerpt = follow_ups.is_empty().then(|| {
             counter!("outboxd_endpoint_unmatched_total", "plugin" => plugin.to_owned()).increment(1);

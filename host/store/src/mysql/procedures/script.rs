@@ -32,20 +32,20 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     },
     Procedure {
         suffix: "cancel",
-        revision: 3,
-        has_changed: false,
+        revision: 14,
+        has_changed: true,
         definition: include_str!("../../../../../migrations/mysql/repeatable/cancel.sql"),
     },
     Procedure {
         suffix: "cancel_id",
-        revision: 4,
-        has_changed: false,
+        revision: 15,
+        has_changed: true,
         definition: include_str!("../../../../../migrations/mysql/repeatable/cancel_id.sql"),
     },
     Procedure {
         suffix: "replace",
-        revision: 5,
-        has_changed: false,
+        revision: 16,
+        has_changed: true,
         definition: include_str!("../../../../../migrations/mysql/repeatable/replace.sql"),
     },
     Procedure {

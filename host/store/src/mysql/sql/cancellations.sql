@@ -1,9 +1,14 @@
--- At most ?1 cancellations whose message is not in flight, and whether the message still has to be deleted. The record of a
--- deleted message joins no row, and that of a spared one waits for its first attempt.
-select c.topic, c.`key`, coalesce(m.state <> 'delivered', false) as remains
+-- At most ?1 cancellations whose message is not in flight, with what became of it. The record of a deleted message joins no
+-- row, and that of a spared one waits for its first attempt.
+select
+    c.topic,
+    c.`key`,
+    (m.state <> 'delivered') is true,
+    if(m.state = 'delivered', timestampdiff(microsecond, '1970-01-01', m.delivered_at) div 1000, null),
+    json_extract(m.history, concat('$[', greatest(json_length(m.history), 1) - 1, '].digest')) is not null
 from {control} as c
 left join {table} as m force index (primary) on m.id = if(c.`key` like '% deleted', null, unhex(replace(left(c.`key`, 36), '-', '')))
-where (length(c.`key`) = 36 or c.`key` like '% deleted' or c.`key` like '% spared')
+where {is_cancellation}
     and (c.`key` like '% spared' and m.attempts = 0 and m.state in ('pending', 'held')) is not true
     and (m.state = 'processing' and m.available_at > utc_timestamp(6)) is not true
 limit ?1

@@ -26,4 +26,4 @@ where exists (
             limit 1
         ) <= utc_timestamp(6) + interval ?2 * 1000 microsecond
     )
-    or exists (select 1 from {control} where length(`key`) = 36 or `key` like '% deleted' or `key` like '% spared')
+    or exists (select 1 from {control} as c where {is_cancellation})

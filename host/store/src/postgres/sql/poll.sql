@@ -26,8 +26,8 @@ coalesce(
     ),
     (
         select true
-        from {control}
-        where length(key) = 36 or key like '% deleted' or key like '% spared'
+        from {control} as c
+        where {is_cancellation}
         limit 1
     ),
     false

@@ -1,9 +1,14 @@
--- At most ?1 cancellations whose message is not in flight, and whether the message still has to be deleted. The record of a
--- deleted message joins no row, and that of a spared one waits for its first attempt.
-select c.topic, c.key, coalesce(m.state <> 'delivered', false) as remains
+-- At most ?1 cancellations whose message is not in flight, with what became of it. The record of a deleted message joins no
+-- row, and that of a spared one waits for its first attempt.
+select
+    c.topic,
+    c.key,
+    (m.state <> 'delivered') is true,
+    case when m.state = 'delivered' then cast(m.delivered_at as integer) end,
+    case when json_valid(m.history) then m.history ->> '$[#-1].digest' end is not null
 from {control} as c
-left join {table} as m on m.id = replace(c.key, ' spared', '')
-where (length(c.key) = 36 or c.key like '% deleted' or c.key like '% spared')
+left join {table} as m on m.id = case when c.key not like '% deleted' then substr(c.key, 1, 36) end
+where {is_cancellation}
     and (c.key like '% spared' and m.attempts = 0 and m.state in ('pending', 'held')) is not true
     and (m.state = 'processing' and m.available_at > {now}) is not true
 limit ?1

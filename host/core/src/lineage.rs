@@ -1,0 +1,202 @@
+//! Where a message comes from. This module alone knows how that is stored, apart from the SQL that has to search for it.
+//!
+//! | Message | Topic | Key | Headers |
+//! |---|---|---|---|
+//! | A subscriber's copy | `SUBSCRIBER/TOPIC` | The original's | `outboxd-original` |
+//! | An endpoint's copy | `PLUGIN/@endpoints` | The endpoint's ID | `outboxd-original`, `-topic`, `-key`, `-tenant`, `-via` |
+//! | A follow-up with its cause's topic and key | | | `outboxd-series` |
+//!
+//! Producers' topics may contain a slash too, so a topic alone never proves that its messages are a subscriber's copies.
+
+use std::fmt;
+
+use crate::{Message, MessageId};
+
+/// The header of a copy that holds the ID of the original.
+pub const ORIGINAL_HEADER: &str = "outboxd-original";
+/// The header of an endpoint copy that holds the original's topic.
+pub const TOPIC_HEADER: &str = "outboxd-topic";
+/// The header of an endpoint copy that holds the original's key, if it had one.
+pub(crate) const KEY_HEADER: &str = "outboxd-key";
+/// The header of an endpoint copy that holds the ID of the subscriber's copy that it was made from, if any.
+pub(crate) const VIA_HEADER: &str = "outboxd-via";
+/// The header of a follow-up that holds the ID of the first message of its series.
+pub(crate) const SERIES_HEADER: &str = "outboxd-series";
+/// The end of the topic of a plugin's endpoint copies.
+pub const COPY_TOPIC_SUFFIX: &str = "/@endpoints";
+
+/// Separates the subscriber's name from the original topic. Plugin names cannot contain it.
+pub(crate) const SEPARATOR: char = '/';
+
+/// The message that the producer published.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Original<'a> {
+    pub id: &'a str,
+    pub topic: &'a str,
+    pub key: Option<&'a str>,
+}
+
+impl Original<'_> {
+    /// Returns `None` if a producer has written something else into the header.
+    pub fn message_id(&self) -> Option<MessageId> {
+        self.id.parse().ok().map(MessageId)
+    }
+}
+
+/// A topic that has the form of one for copies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyTopic<'a> {
+    Subscriber { name: &'a str, original: &'a str },
+    Endpoints { plugin: &'a str },
+}
+
+impl<'a> CopyTopic<'a> {
+    pub fn parse(topic: &'a str) -> Option<CopyTopic<'a>> {
+        match topic.strip_suffix(COPY_TOPIC_SUFFIX) {
+            Some(plugin) => Some(CopyTopic::Endpoints { plugin }),
+            None => topic.split_once(SEPARATOR).map(|(name, original)| CopyTopic::Subscriber { name, original }),
+        }
+    }
+
+    /// Returns whether `topic` is that of a plugin's endpoint copies.
+    pub fn is_for_endpoints(topic: &str) -> bool {
+        matches!(CopyTopic::parse(topic), Some(CopyTopic::Endpoints { .. }))
+    }
+
+    /// Returns the topic of the originals, if `topic` has the form of a subscriber's copies.
+    pub fn original_of(topic: &'a str) -> Option<&'a str> {
+        match CopyTopic::parse(topic)? {
+            CopyTopic::Subscriber { original, .. } => Some(original),
+            CopyTopic::Endpoints { .. } => None,
+        }
+    }
+}
+
+impl fmt::Display for CopyTopic<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            CopyTopic::Subscriber { name, original } => write!(f, "{name}{SEPARATOR}{original}"),
+            CopyTopic::Endpoints { plugin } => write!(f, "{plugin}{COPY_TOPIC_SUFFIX}"),
+        }
+    }
+}
+
+/// Whether a message is a copy, and for whom.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lineage<'a> {
+    /// A producer, a handler or a schedule published it.
+    Original,
+    Copy { of: Original<'a>, subscriber: &'a str },
+    /// `via` is the ID of the subscriber's copy in between, if its plugin subscribes to the topic instead of owning it.
+    EndpointCopy { of: Original<'a>, endpoint: &'a str, via: Option<&'a str> },
+}
+
+impl<'a> Lineage<'a> {
+    /// Decodes a stored message. `header` looks up a header by its name.
+    pub fn decode(topic: &'a str, key: Option<&'a str>, header: impl Fn(&str) -> Option<&'a str>) -> Lineage<'a> {
+        match (CopyTopic::parse(topic), header(ORIGINAL_HEADER)) {
+            (Some(CopyTopic::Subscriber { name, original }), Some(id)) => {
+                Lineage::Copy { of: Original { id, topic: original, key }, subscriber: name }
+            }
+            (Some(CopyTopic::Endpoints { .. }), Some(id)) => Lineage::EndpointCopy {
+                of: Original { id, topic: header(TOPIC_HEADER).unwrap_or(topic), key: header(KEY_HEADER) },
+                endpoint: key.unwrap_or_default(),
+                via: header(VIA_HEADER),
+            },
+            _ => Lineage::Original,
+        }
+    }
+
+    pub fn of(message: &'a Message) -> Lineage<'a> {
+        Lineage::decode(&message.topic, message.key.as_deref(), |name| message.header(name))
+    }
+
+    /// Returns the message that this one is a copy of.
+    pub fn original(self) -> Option<Original<'a>> {
+        match self {
+            Lineage::Original => None,
+            Lineage::Copy { of, .. } | Lineage::EndpointCopy { of, .. } => Some(of),
+        }
+    }
+
+    /// Returns the header that marks a copy of the message `id`, which also finds its copies in a search.
+    pub fn header_of_copies(id: MessageId) -> (String, String) {
+        (ORIGINAL_HEADER.into(), id.to_string())
+    }
+}
+
+/// The messages whose cancellation also applies to this one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Ancestors {
+    pub original: Option<MessageId>,
+    pub via: Option<MessageId>,
+    /// The first message of a series of follow-ups with one topic and key. A cancel by that key ends the series.
+    pub series: Option<MessageId>,
+}
+
+impl Ancestors {
+    /// Takes the same arguments as [`Lineage::decode`].
+    pub fn decode<'a>(topic: &'a str, key: Option<&'a str>, header: impl Fn(&str) -> Option<&'a str>) -> Ancestors {
+        let id = |text: Option<&str>| text?.parse().ok().map(MessageId);
+        let lineage = Lineage::decode(topic, key, &header);
+        Ancestors {
+            original: lineage.original().and_then(|of| of.message_id()),
+            via: if let Lineage::EndpointCopy { via, .. } = lineage { id(via) } else { None },
+            series: id(header(SERIES_HEADER)),
+        }
+    }
+}
+
+/// Returns the series that a follow-up of `cause` belongs to, if it has the topic and key that the handler saw.
+pub(crate) fn series(cause: &Message, topic: &str, key: Option<&str>) -> Option<String> {
+    let own_id = cause.id.to_string();
+    let seen = [Some(Original { id: &own_id, topic: &cause.topic, key: cause.key.as_deref() }), Lineage::of(cause).original()];
+    let previous = seen.into_iter().flatten().find(|seen| seen.topic == topic && key.is_some() && seen.key == key)?;
+    Some(cause.header(SERIES_HEADER).unwrap_or(previous.id).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::Payload;
+
+    fn message(topic: &str, key: &str, headers: &[(&str, &str)]) -> Message {
+        Message {
+            id: MessageId(Uuid::max()),
+            topic: topic.into(),
+            key: Some(key.into()),
+            payload: Payload::Bytes(vec![]),
+            headers: headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+            created_at_ms: 0,
+        }
+    }
+
+    #[test]
+    fn a_copy_needs_both_its_topic_and_its_header() {
+        let of = Original { id: "1", topic: "shop/orders", key: Some("7") };
+        let endpoint = [(ORIGINAL_HEADER, "1"), (TOPIC_HEADER, "shop/orders"), (KEY_HEADER, "7"), (VIA_HEADER, "2")];
+
+        for (message, lineage) in [
+            (message("eu/orders", "7", &[]), Lineage::Original),
+            (message("orders", "7", &[(ORIGINAL_HEADER, "1")]), Lineage::Original),
+            (message("crm/shop/orders", "7", &[(ORIGINAL_HEADER, "1")]), Lineage::Copy { of, subscriber: "crm" }),
+            (message("hooks/@endpoints", "ep", &endpoint), Lineage::EndpointCopy { of, endpoint: "ep", via: Some("2") }),
+        ] {
+            assert_eq!(Lineage::of(&message), lineage);
+        }
+    }
+
+    #[test]
+    fn a_series_keeps_its_first_id_and_ends_with_another_topic_or_key() {
+        let (first, later) = (message("remind", "7", &[]), message("remind", "7", &[(SERIES_HEADER, "1")]));
+        let copy = message("mail/remind", "7", &[(ORIGINAL_HEADER, "2")]);
+
+        assert_eq!(series(&first, "remind", Some("7")), Some(first.id.to_string()));
+        assert_eq!(series(&later, "remind", Some("7")), Some("1".into()));
+        assert_eq!(series(&copy, "remind", Some("7")), Some("2".into()));
+        assert_eq!(series(&later, "remind", Some("8")), None);
+        assert_eq!(series(&later, "paid", Some("7")), None);
+    }
+}

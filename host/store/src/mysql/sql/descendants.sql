@@ -1,0 +1,23 @@
+-- The messages whose lineage names a cancelled one: ?1 its topics, ?2 its IDs, ?3 the keys of series, ?4 the earliest death
+-- of a copy, in milliseconds since the epoch (null: no dead copies). "distinct" skips from topic to topic in the index.
+select m.topic, hex(m.id), false, m.headers
+from (select distinct topic from {table} force index (due)) as t
+straight_join (select _binary 'live' as phase union all select _binary 'held') as p
+straight_join {table} as m force index (due) on m.topic = t.topic and m.phase = p.phase
+where instr(t.topic, '/') > 0
+    and substring(t.topic, instr(t.topic, '/') + 1) in (?1, '@endpoints')
+    and {names_ancestor}
+union all
+select m.topic, hex(m.id), true, m.headers
+from {table} as m force index (ended)
+where m.phase = _binary 'dead'
+    and m.ended_at >= timestamp '1970-01-01 00:00:00' + interval ?4 * 1000 microsecond
+    and instr(m.topic, '/') > 0
+    and {names_ancestor}
+union all
+select m.topic, hex(m.id), false, m.headers
+from {table} as m force index (waiting)
+where m.`key` in (?3)
+    and m.topic in (?1)
+    and m.phase in ('live', 'held')
+    and {names_ancestor}

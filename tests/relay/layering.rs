@@ -106,6 +106,22 @@ fn only_the_core_compares_an_attempt_with_a_maximum() {
     absent("host/store/src", "max_attempts", &[]);
 }
 
+#[test]
+fn only_the_core_knows_how_lineage_is_stored() {
+    for folder in ["admin", "daemon", "files", "operations", "plugin", "relay", "store"] {
+        for word in ["ORIGINAL_HEADER", "TOPIC_HEADER", "COPY_TOPIC_SUFFIX"] {
+            absent(&format!("host/{folder}/src"), word, &[]);
+        }
+    }
+}
+
+#[test]
+fn templates_take_their_urls_from_the_context() {
+    for attribute in ["href=\"/", "action=\"/", "src=\"/", "href={", "action={", "href=(link"] {
+        absent("host/admin/src/ui", attribute, &[]);
+    }
+}
+
 /// A module of a crate, as in `["http", "url"]`.
 type Module = Vec<String>;
 

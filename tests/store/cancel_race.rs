@@ -14,6 +14,7 @@ on_every_server! {
     a_snapshot_from_before_a_fan_out_still_cancels_the_copies
     a_cancelled_copy_suppresses_no_new_copy_as_its_duplicate
     racing_replacements_leave_one_message
+    a_cancel_that_waits_for_a_replace_cancels_the_new_version
     no_claim_that_starts_after_a_cancel_takes_the_message_or_a_copy
     the_documented_privileges_suffice
 }
@@ -188,4 +189,20 @@ async fn the_documented_privileges_suffice(store: TestStore) {
 
     store.settle_one(&in_flight, Transition::Delivered).await;
     assert_eq!(left(&store).await, []);
+}
+
+async fn a_cancel_that_waits_for_a_replace_cancels_the_new_version(store: TestStore) {
+    let replace = call(&store, &format!("replace('{TOPIC}', 'cart', '1', 'customer', null, null, null, null)"));
+    let (cart, checkout) = (TestStore::beside(&store).await, TestStore::beside(&store).await);
+    for statement in ["begin", &replace, "commit", "begin", &replace] {
+        cart.execute(statement).await.unwrap();
+    }
+    let commit = async {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        cart.execute("commit").await.unwrap();
+    };
+
+    let (found, ()) = tokio::join!(checkout.cancel(TOPIC, "customer"), commit);
+
+    assert_eq!((found.unwrap(), left(&store).await), ([1, 0, 0], vec![]));
 }

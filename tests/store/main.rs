@@ -14,6 +14,7 @@ mod blocked_keys;
 /// Cancelling messages.
 mod cancel;
 /// Cancel and replace beside other transactions.
+mod cancel_copies;
 mod cancel_race;
 /// The size of a table after many messages.
 mod churn;

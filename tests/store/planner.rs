@@ -56,7 +56,8 @@ pub fn filled(text: &str, database: &str, schema: &str) -> String {
         "is_first_attempt" => Some("(attempts = 0 and reason is null)".into()),
         only_on_citus if only_on_citus.ends_with("tenant") => Some(String::new()),
         _ => {
-            let fragment = std::fs::read_to_string(format!("{}/store/src/{database}/sql/{slot}.sql", env!("CARGO_MANIFEST_DIR")));
+            let fragment =
+                std::fs::read_to_string(format!("{}/src/{database}/sql/{slot}.sql", env!("CARGO_MANIFEST_DIR")));
             Some(filled(&fragment.ok()?, database, schema))
         }
     };

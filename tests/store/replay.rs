@@ -11,6 +11,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 const COPIES: &str = "mail/order.created";
 
 on_every_store! {
+    a_discard_undoes_a_replay_that_has_had_no_attempt
     a_requeued_message_keeps_its_id_bytes_and_dedup_key_and_starts_over
     only_a_message_in_the_expected_state_is_requeued
     requeued_messages_of_an_ordered_key_go_ahead_in_their_order
@@ -149,4 +150,20 @@ async fn a_message_is_either_purged_or_requeued(store: TestStore) {
 
     assert_eq!(purged + requeued, 200);
     assert_eq!(store.claim(1000).await.len() as u64, requeued);
+}
+
+async fn a_discard_undoes_a_replay_that_has_had_no_attempt(store: TestStore) {
+    let published = store.publish_keyed(&["failed", "waiting"]).await;
+    deliver_all(&store).await;
+    let delivered = store.show(published[1]).await.summary;
+    let again = |id, after| Requeue { id, state: State::Delivered, frees_dedup_key: false, after };
+    requeue(&store, &[again(published[0], Duration::ZERO), again(published[1], LEASE)]).await;
+    store.settle_one(&store.claim_one().await, retry(LEASE)).await;
+
+    assert_eq!(store.admin.discard(&outboxd_store::Selection::Ids(published.clone()), 9).await.unwrap(), 2);
+
+    let restored = store.show(published[1]).await.summary;
+    assert_eq!((&*restored.state, restored.attempts, restored.reason), ("delivered", 1, None));
+    assert!(restored.delivered_at_ms.unwrap().abs_diff(delivered.delivered_at_ms.unwrap()) <= 1);
+    assert_eq!(store.state_of(published[0]).await, State::Dead);
 }

@@ -10,6 +10,7 @@ use crate::keys::{BLOCK, SKIP, key_state};
 use crate::limits::{MINUTE, TWO};
 
 on_every_store! {
+    a_key_that_an_operator_pauses_loses_its_unclaimed_head_until_it_is_resumed
     a_limited_key_that_rests_gives_none_of_its_messages
     a_key_that_has_rested_goes_on_though_another_of_its_calls_still_runs
     after_a_rest_one_message_tries_and_its_success_lets_the_others_go
@@ -237,4 +238,18 @@ async fn a_late_result_gives_no_turn_of_a_key_that_has_rested(store: TestStore) 
 
     assert_eq!(store.state_of(published[1]).await, State::Held);
     assert_eq!(ids(&store.claim_by_key(9, SKIP).await), [published[1]]);
+}
+
+async fn a_key_that_an_operator_pauses_loses_its_unclaimed_head_until_it_is_resumed(store: TestStore) {
+    let published = store.publish_keyed(&["a", "a"]).await;
+    store.give_turns(BLOCK).await;
+
+    for key in ["a", "new"] {
+        store.admin.pause_key(TOPIC, key, MINUTE).await.unwrap();
+    }
+
+    store.publish_keyed(&["new"]).await;
+    assert_eq!(store.claim_by_key(9, BLOCK).await, []);
+    store.admin.resume_key(TOPIC, "a").await.unwrap();
+    assert_eq!(ids(&store.claim_by_key(9, BLOCK).await), published[..1]);
 }

@@ -106,6 +106,23 @@ impl Timetable {
         Ok(Timetable { zone: TimeZone::get(name).unwrap_or(fallback), ..self })
     }
 
+    /// Explains a step that is longer than its field, as in `*/90 * * * *`. Such an expression runs, as it does in a crontab.
+    pub fn warning(&self) -> Option<String> {
+        let units = [
+            ("weekday", 7, "week"),
+            ("month", 12, "year"),
+            ("day", 31, "month"),
+            ("hour", 24, "day"),
+            ("minute", 60, "hour"),
+            ("second", 60, "minute"),
+        ];
+        self.expression.split(' ').rev().zip(units).find_map(|(field, (unit, count, period))| {
+            let step = field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok()).find(|step| *step > count)?;
+            let expression = &self.expression;
+            Some(format!("{expression:?} does not run every {step} {unit}s, because a step starts again each {period}; list the times instead"))
+        })
+    }
+
     pub fn expression(&self) -> &str {
         &self.expression
     }
@@ -216,6 +233,15 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_step_that_is_longer_than_its_field_gets_a_warning() {
+        let warning = |cron| timetable(cron, "UTC").warning();
+
+        assert!(warning("*/90 * * * *").unwrap().contains("every 90 minutes, because a step starts again each hour"));
+        assert!(warning("0 0 */36 * * *").unwrap().contains("every 36 hours"));
+        assert_eq!([warning("*/60 */24 * * *"), warning("@daily")], [None, None]);
     }
 
     #[test]

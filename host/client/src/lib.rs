@@ -53,10 +53,10 @@ pub mod testing;
 
 pub use cancel::{Cancelled, cancel, cancel_id};
 pub use error::PublishError;
+pub use insert::{Insertion, Published};
 pub use new_message::NewMessage;
 pub use outbox::Outbox;
 pub use outboxd_core::TableName;
-pub use insert::{Insertion, Published};
 pub use publish::{OutboxDatabase, publish, publish_all};
 pub use replace::{ReplaceKey, replace};
 

@@ -18,7 +18,10 @@ const BATCH_MAX: usize = 1000;
 const TRIES_MAX: usize = 10;
 
 /// The databases that can hold an outbox: [`sqlx::Postgres`], [`sqlx::MySql`] (also for MariaDB) and [`sqlx::Sqlite`].
-pub trait OutboxDatabase: Database + sealed::Sealed + Inserts + Cancels + Replaces + ChecksFeatures + CallsEndpoints {}
+pub trait OutboxDatabase:
+    Database + sealed::Sealed + Inserts + Cancels + Replaces + ChecksFeatures + CallsEndpoints
+{
+}
 
 impl<DB: sealed::Sealed + Inserts + Cancels + Replaces + ChecksFeatures + CallsEndpoints> OutboxDatabase for DB {}
 

@@ -114,7 +114,8 @@ impl EndpointCopy {
     /// Returns a copy as its handler sees it: with the original's ID, topic and key, and the endpoint's ID in a header.
     pub fn restore(copy: &Message) -> Message {
         let named = |name| header(&copy.headers, name);
-        let is_kept = |(name, _): &&(String, String)| ![TOPIC_HEADER, KEY_HEADER, VIA_HEADER, ENDPOINT_HEADER].contains(&&**name);
+        let is_kept =
+            |(name, _): &&(String, String)| ![TOPIC_HEADER, KEY_HEADER, VIA_HEADER, ENDPOINT_HEADER].contains(&&**name);
         let mut headers: Vec<(String, String)> = copy.headers.iter().filter(is_kept).cloned().collect();
         headers.extend(copy.key.clone().map(|endpoint| (ENDPOINT_HEADER.to_owned(), endpoint)));
         headers.sort();

@@ -45,9 +45,7 @@ pub use checkpoint::{CHECKPOINT_BYTES_MAX, Checkpoint};
 pub use claim::{Attempt, AttemptRecord, Claim, Held, Lane, LeaseId, LeaseStatus, Settlement};
 pub use database_url::{DatabaseKind, PostgresUrl, check_mysql_url, mysql_url, postgres_url, postgres_url_at};
 pub use decide::{admit, decide};
-pub use endpoint_copy::{
-    ENDPOINT_URL, EndpointCopy, EndpointPolicy, TenantSource, endpoint_topic, endpoint_wants,
-};
+pub use endpoint_copy::{ENDPOINT_URL, EndpointCopy, EndpointPolicy, TenantSource, endpoint_topic, endpoint_wants};
 pub use endpoint_health::{
     Contact, DisableCause, ENDPOINT_DISABLED_TOPIC, EndpointAttempt, EndpointCalls, EndpointStanding, FailingEndpoints,
     HealthChange,

@@ -86,9 +86,16 @@ impl fmt::Display for CopyTopic<'_> {
 pub enum Lineage<'a> {
     /// A producer, a handler or a schedule published it.
     Original,
-    Copy { of: Original<'a>, subscriber: &'a str },
+    Copy {
+        of: Original<'a>,
+        subscriber: &'a str,
+    },
     /// `via` is the ID of the subscriber's copy in between, if its plugin subscribes to the topic instead of owning it.
-    EndpointCopy { of: Original<'a>, endpoint: &'a str, via: Option<&'a str> },
+    EndpointCopy {
+        of: Original<'a>,
+        endpoint: &'a str,
+        via: Option<&'a str>,
+    },
 }
 
 impl<'a> Lineage<'a> {
@@ -150,7 +157,8 @@ impl Ancestors {
 /// Returns the series that a follow-up of `cause` belongs to, if it has the topic and key that the handler saw.
 pub(crate) fn series(cause: &Message, topic: &str, key: Option<&str>) -> Option<String> {
     let own_id = cause.id.to_string();
-    let seen = [Some(Original { id: &own_id, topic: &cause.topic, key: cause.key.as_deref() }), Lineage::of(cause).original()];
+    let seen =
+        [Some(Original { id: &own_id, topic: &cause.topic, key: cause.key.as_deref() }), Lineage::of(cause).original()];
     let previous = seen.into_iter().flatten().find(|seen| seen.topic == topic && key.is_some() && seen.key == key)?;
     Some(cause.header(SERIES_HEADER).unwrap_or(previous.id).into())
 }
@@ -182,7 +190,10 @@ mod tests {
             (message("eu/orders", "7", &[]), Lineage::Original),
             (message("orders", "7", &[(ORIGINAL_HEADER, "1")]), Lineage::Original),
             (message("crm/shop/orders", "7", &[(ORIGINAL_HEADER, "1")]), Lineage::Copy { of, subscriber: "crm" }),
-            (message("hooks/@endpoints", "ep", &endpoint), Lineage::EndpointCopy { of, endpoint: "ep", via: Some("2") }),
+            (
+                message("hooks/@endpoints", "ep", &endpoint),
+                Lineage::EndpointCopy { of, endpoint: "ep", via: Some("2") },
+            ),
         ] {
             assert_eq!(Lineage::of(&message), lineage);
         }

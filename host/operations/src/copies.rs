@@ -32,13 +32,19 @@ pub fn failed<'a>(topics: &'a [TopicStats], named: &[impl AsRef<str>]) -> Vec<Fa
 }
 
 /// Keeps the items whose `topic` really holds copies. A producer's topic can have the same form, as `eu/orders` does.
-pub async fn confirmed<T: Send>(store: &dyn OutboxAdmin, items: Vec<T>, topic: fn(&T) -> &str) -> Result<Vec<T>, StoreError> {
+pub async fn confirmed<T: Send>(
+    store: &dyn OutboxAdmin,
+    items: Vec<T>,
+    topic: fn(&T) -> &str,
+) -> Result<Vec<T>, StoreError> {
     let mut confirmed = Vec::new();
     for item in items {
         let (topic, mut ids) = (topic(&item), Vec::new());
         for state in [State::Pending, State::Held, State::Dead] {
             let filter = MessageFilter { state: Some(state), topic: Some(topic.into()), reason: None };
-            ids.extend(store.list(&filter, None, SAMPLE).await?.iter().filter_map(|one| one.id.parse().ok().map(MessageId)));
+            ids.extend(
+                store.list(&filter, None, SAMPLE).await?.iter().filter_map(|one| one.id.parse().ok().map(MessageId)),
+            );
         }
         let is_copy = |headers: &[(String, String)]| {
             let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use outboxd_base::redact;
 use outboxd_base::times::now_ms;
-use outboxd_core::{CopyTopic, endpoint_rules as rules, MessageId, State};
+use outboxd_core::{CopyTopic, MessageId, State, endpoint_rules as rules};
 use outboxd_store::{
     Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, Extent, NewEndpoint, OutboxAdmin,
     Search, StoreError, new_endpoint_secret,
@@ -26,6 +26,9 @@ use crate::OperationError;
 const TEXT_BYTES_MAX: usize = 255;
 /// The longest that a resend waits for attempts that began while the endpoint was disabled.
 const SETTLE_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// The longest that an endpoint's new events wait for a resend, also if the command is killed.
+const RESEND_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// One page of endpoints, oldest first.
 #[derive(Serialize, ToSchema)]
@@ -193,10 +196,15 @@ pub async fn enable_and_resend(
     endpoint: &Endpoint,
     spacing: Duration,
 ) -> Result<u64, OperationError> {
-    enable(store, person, endpoint).await?;
+    // In an ordered topic, events that are due meanwhile would overtake the missed ones.
+    let topics = store.stats().await?.into_iter().map(|stats| stats.topic);
+    for topic in topics.filter(|topic| CopyTopic::is_for_endpoints(topic)) {
+        store.pause_key(&topic, &endpoint.id, RESEND_PAUSE_MAX).await?;
+    }
     if endpoint.state == EndpointState::Disabled {
         wait_for_attempts(store, endpoint).await?;
     }
+    change(store, person, endpoint, "enable-endpoint", "", EndpointChange::Enable).await?;
     let terms = [("state", "dead")].into_iter().collect();
     let request = Request { terms, endpoint: Some(endpoint.id.clone()), missed: true, spacing, ..Request::default() };
     let replay = Replay::new(store, request, Vec::new(), now_ms()).await?;
@@ -206,6 +214,7 @@ pub async fn enable_and_resend(
     for blocker in store.listed(&blockers, Extent::CAUSES).await? {
         person.switches(store, &blocker.summary.topic, Switch::Skip(&endpoint.id)).await?;
     }
+    resume(store, endpoint).await?;
     Ok(resent)
 }
 

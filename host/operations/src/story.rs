@@ -203,7 +203,8 @@ impl Children {
         if !copies.is_empty() {
             return Ok(Children { copies, follow_ups: vec![], related_incomplete });
         }
-        let (caused, related_incomplete) = with_header(store, scopes, (Draft::CAUSE_HEADER.into(), id.to_string())).await?;
+        let (caused, related_incomplete) =
+            with_header(store, scopes, (Draft::CAUSE_HEADER.into(), id.to_string())).await?;
         let mut follow_ups = Vec::new();
         for message in caused {
             if !is_copy(store, &message).await? {
@@ -243,7 +244,9 @@ async fn with_header(
 
 /// Only a message whose topic may be one of copies is loaded.
 async fn is_copy(store: &dyn OutboxAdmin, message: &MessageSummary) -> Result<bool, StoreError> {
-    let Some(id) = message.id.parse().ok().filter(|_| CopyTopic::parse(&message.topic).is_some()) else { return Ok(false) };
+    let Some(id) = message.id.parse().ok().filter(|_| CopyTopic::parse(&message.topic).is_some()) else {
+        return Ok(false);
+    };
     Ok(store.show(MessageId(id)).await?.is_some_and(|message| lineage(&message) != Lineage::Original))
 }
 
@@ -263,7 +266,7 @@ mod tests {
     async fn a_copy_is_found_among_more_neighbours_than_one_search_examines() {
         let (store, parent, at_ms) = (MemoryStore::default(), MessageId(Uuid::nil()), 1_800_000_000_000);
         let id = |ms, n: u32| Some(MessageId(Uuid::from_u128(ids_around(ms, 0).start().as_u128() + u128::from(n))));
-        let headers = [(ORIGINAL_HEADER.into(), parent.to_string())].into();
+        let headers = [Lineage::header_of_copies(parent)].into();
         store.put(MemoryMessage { id: id(at_ms, 0), topic: "crm/orders".into(), headers, ..MemoryMessage::default() });
         for n in 0..=WINDOW {
             store.put(MemoryMessage { id: id(at_ms + 5000, n), topic: "other".into(), ..MemoryMessage::default() });

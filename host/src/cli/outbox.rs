@@ -268,3 +268,14 @@ pub fn with_database(global: &Global, error: anyhow::Error) -> anyhow::Error {
         _ => error,
     }
 }
+
+/// The entries that `--outbox` selects as a whole, and that may get further outboxes.
+pub fn discovering_entries(global: &Global) -> anyhow::Result<Vec<String>> {
+    let config = load_plain(global)?;
+    let discovering =
+        config.outboxes.iter().filter(|source| matches!(source, outboxd_config::OutboxSource::Discovered(_)));
+    let names = discovering.map(|source| source.name().to_owned());
+    Ok(names
+        .filter(|name| global.outbox.as_ref().is_some_and(|selected| selected == "*" || selected == name))
+        .collect())
+}

@@ -11,7 +11,7 @@ use outboxd_admin::operations::act::{RATE_DEFAULT, spacing};
 use outboxd_admin::operations::bulk::times;
 use outboxd_admin::operations::filter::IdPart;
 use outboxd_admin::operations::format::counted;
-use outboxd_admin::operations::replay::{Counts, Replay, Request, describe_reach, oldest_delivery};
+use outboxd_admin::operations::replay::{Replay, Request, Selection, describe_reach, oldest_delivery};
 use outboxd_base::times::now_ms;
 use outboxd_core::MessageId;
 use outboxd_store::OutboxAdmin;
@@ -104,10 +104,11 @@ async fn replay_in(
         include_expired: args.include_expired,
         spacing: args.rate,
     };
-    let replay = Replay::new(store, request, Folder::read(config).routing, now_ms()).await.map_err(error)?;
+    let folder = Folder::read(config);
+    let replay = Replay::new(store, request, folder.routing.clone(), now_ms()).await.map_err(error)?;
     let selection = replay.select(store, usize::MAX).await?;
     let (count, counts) = (selection.count(), selection.counts());
-    note_caveats(&counts);
+    note_caveats(&selection, &folder);
     if args.ids.is_empty() || count == 0 {
         output::note(&format!("{} ({})", describe_reach(oldest_delivery(store).await?), retention(config)));
     }
@@ -144,8 +145,19 @@ async fn replay_in(
     }
 }
 
-fn note_caveats(counts: &Counts) {
+fn note_caveats(selection: &Selection, folder: &Folder) {
+    for (manifest, routing) in folder.plugins.iter().zip(&folder.routing) {
+        if !manifest.publish.is_empty() && selection.repeated_topics().any(|topic| routing.owns(topic)) {
+            let topics = Vec::from_iter(manifest.publish.iter().map(ToString::to_string)).join(", ");
+            output::note(&format!(
+                "plugin {} will publish its follow-ups to {topics} again, and repeat their write-backs",
+                routing.plugin
+            ));
+        }
+    }
+    let counts = selection.counts();
     let notes = [
+        selection.describe_discarded_skipped().map(|note| note + "; add --reason discarded to send only those"),
         counts.describe_fanned_out().map(|note| note + "; name one recipient with --subscriber or --endpoint"),
         counts.describe_expired(),
         counts.describe_expired_skipped().map(|note| note + "; add --include-expired to send expired messages anyway"),

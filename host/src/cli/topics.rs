@@ -14,7 +14,13 @@ pub async fn pause(global: &Global, topics: &[String]) -> anyhow::Result<()> {
     for topic in topics {
         check_pausable(topic).map_err(|why| WrongSettings::one(format!("nothing is paused: {why}")))?;
     }
-    outbox::change(global, async |admin: &dyn OutboxAdmin| pause_in(admin, topics).await).await
+    outbox::change(global, async |admin: &dyn OutboxAdmin| pause_in(admin, topics).await).await?;
+    for entry in outbox::discovering_entries(global)? {
+        output::note(&format!(
+            "outboxes that {entry:?} discovers later are not paused; to stop a topic in those too, rename its plugin's files to _NAME.*"
+        ));
+    }
+    Ok(())
 }
 
 async fn pause_in(admin: &dyn OutboxAdmin, topics: &[String]) -> anyhow::Result<()> {

@@ -90,7 +90,9 @@ pub(crate) enum Fate {
     /// A plugin delivered it, so it has no copies.
     Handled,
     /// The host delivered it by making copies.
-    Copied { at_ms: i64 },
+    Copied {
+        at_ms: i64,
+    },
     Gone,
 }
 
@@ -124,15 +126,17 @@ pub(crate) trait Cancellations: Sync {
 
     /// Finds at least the unfinished copies and series of these messages, and the copies that have died since a time. It
     /// reads one snapshot, so it misses no message that moves meanwhile.
-    async fn descendants(&self, of: &[Cancellation], dead_since_ms: Option<i64>) -> Result<Vec<Descendant>, StoreError>;
+    async fn descendants(&self, of: &[Cancellation], dead_since_ms: Option<i64>)
+    -> Result<Vec<Descendant>, StoreError>;
 
     /// Returns how many rows it changed.
     async fn perform(&self, step: Step, cancellations: &[Cancellation]) -> Result<u64, StoreError>;
 }
 
-/// Completes at most `limit` cancellations, and returns how many. If it could only record further ones, it counts those.
+/// Completes at most `limit` cancellations, and returns how many. If it completes none, it counts its other changes.
 pub(crate) async fn complete(store: &impl Cancellations, limit: u32) -> Result<u64, StoreError> {
-    let remains = |one: &Cancellation, fate| fate == Fate::Undelivered && matches!(one.kind, Kind::Started | Kind::Spared);
+    let remains =
+        |one: &Cancellation, fate| fate == Fate::Undelivered && matches!(one.kind, Kind::Started | Kind::Spared);
     let mut found = store.cancellations(limit).await?;
     let removed = select(&found, remains);
     if perform(store, Step::Remove, &removed).await? > 0 {
@@ -148,12 +152,14 @@ pub(crate) async fn complete(store: &impl Cancellations, limit: u32) -> Result<u
 
     let copied_at = |one: &Cancellation, fate| match (&one.kind, fate) {
         (Kind::Started | Kind::Spared, Fate::Copied { at_ms }) => Some(at_ms),
-        (Kind::Started | Kind::Spared, Fate::Gone) if removed.binary_search(one).is_err() => Some(created_at_ms(one.id)),
+        (Kind::Started | Kind::Spared, Fate::Gone) if removed.binary_search(one).is_err() => {
+            Some(created_at_ms(one.id))
+        }
         _ => None,
     };
     let parents = select(&found, |one, fate| copied_at(one, fate).is_some() || matches!(one.kind, Kind::Series { .. }));
     let dead_since_ms = found.iter().filter_map(|(one, fate)| copied_at(one, *fate)).min().map(|ms| ms - CLOCK_SKEW_MS);
-    let mut implied = Vec::new();
+    let (mut implied, mut members) = (Vec::new(), Vec::new());
     if !parents.is_empty() {
         let mut by_id: BTreeMap<MessageId, Vec<&Cancellation>> = BTreeMap::new();
         parents.iter().for_each(|parent| by_id.entry(parent.id).or_default().push(parent));
@@ -161,18 +167,20 @@ pub(crate) async fn complete(store: &impl Cancellations, limit: u32) -> Result<u
             let Ancestors { original, via, series } = other.ancestors;
             for parent in [original, via, series].into_iter().filter_map(|id| by_id.get(&id?)).flatten() {
                 let Some(passed) = parent.pass_on(&other) else { continue };
-                implied.push(passed);
-                // A member that is in flight may still publish the next one.
+                // A member that is in flight may still publish the next one, so the series' record stays.
                 if matches!(parent.kind, Kind::Series { .. }) {
                     finished.retain(|one| one != *parent);
+                    members.push(passed.clone());
                 }
+                implied.push(passed);
             }
         }
     }
     implied.sort();
-    let recorded = perform(store, Step::Record, &implied).await?;
+    // Deleting the members now lets their series end even if such records alone fill the limit.
+    let changed = perform(store, Step::Record, &implied).await? + perform(store, Step::Remove, &members).await?;
     perform(store, Step::Forget, &finished).await?;
-    Ok(if finished.is_empty() { recorded } else { finished.len() as u64 })
+    Ok(if finished.is_empty() { changed } else { finished.len() as u64 })
 }
 
 /// The result is sorted.

@@ -34,7 +34,10 @@ const INDEXES_AND_TRIGGERS: [(&str, &str); 15] = [
 
 /// The lineage of message `m` on MySQL, as `core/src/lineage.rs` stores it.
 const MYSQL_LINEAGE: [(&str, &str); 8] = [
-    ("own_id", "cast(lower(insert(insert(insert(insert(hex(m.id), 21, 0, '-'), 17, 0, '-'), 13, 0, '-'), 9, 0, '-')) as binary)"),
+    (
+        "own_id",
+        "cast(lower(insert(insert(insert(insert(hex(m.id), 21, 0, '-'), 17, 0, '-'), 13, 0, '-'), 9, 0, '-')) as binary)",
+    ),
     ("original_id", r#"cast(json_unquote(json_extract(m.headers, '$."outboxd-original"')) as binary)"#),
     ("via_id", r#"cast(json_unquote(json_extract(m.headers, '$."outboxd-via"')) as binary)"#),
     ("series_id", r#"cast(json_unquote(json_extract(m.headers, '$."outboxd-series"')) as binary)"#),
@@ -90,6 +93,10 @@ impl Names {
         names.set("channel_literal", literal(&table.channel()));
         names.set("endpoint_index_qualified", qualified(&table.derived("by_endpoint")));
         fragments!(names, "postgres/sql": summary scan endpoint_columns not_cancelled next_history lease claimed pass_slot lease_horizon);
+        names.set_fragment(
+            "is_waiting_replay",
+            r#"({is_first_attempt} and history::jsonb @> '[{"result": "delivered"}]')"#,
+        );
         crate::postgres::citus::statements::set_plain_slots(&mut names);
         names
     }
@@ -101,6 +108,10 @@ impl Names {
             names.set(check, backquoted(&table.derived(check)));
         }
         fragments!(names, "mysql/sql": summary endpoint_columns not_cancelled last_entry names_ancestor);
+        names.set_fragment(
+            "is_waiting_replay",
+            r#"({is_first_attempt} and json_contains(history, '{"result": "delivered"}'))"#,
+        );
         MYSQL_LINEAGE.into_iter().for_each(|(slot, sql)| names.set_fragment(slot, sql));
         fragments!(names, "../../../migrations/mysql/repeatable/parts":
             preconditions withdraw new_id require_endpoints lock_endpoint check_endpoint choose_secret);
@@ -131,6 +142,10 @@ impl Names {
         // Triggers run in the application's SQLite, which may be too old for `unixepoch`.
         names.set("now_ms", "cast(round((julianday('now') - 2440587.5) * 86400000) as integer)");
         names.set("now", "cast(round(unixepoch('now', 'subsec') * 1000) as integer)");
+        names.set_fragment(
+            "is_waiting_replay",
+            r#"({is_first_attempt} and instr(history, '"result":"delivered"') > 0)"#,
+        );
         names.set("random_base64", [SQLITE_RANDOM_DIGIT; 32].join("\n        || "));
         fragments!(names, "sqlite/sql": summary endpoint_columns not_cancelled next_history lease claimed topics_of_copies lease_horizon);
         Ok(names)

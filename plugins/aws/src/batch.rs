@@ -96,7 +96,7 @@ mod tests {
 
     fn entry<'a>(topic: &str, payload: &'a str) -> Result<Entry<'a>, Failure> {
         let settings = Settings::parse(pairs(&[("topic_arn", "arn:aws:sns:eu-west-1:1:{topic}")])).unwrap();
-        let fields = Fields { id: "m-1", topic, key: None, headers: &[] };
+        let fields = Fields { id: "m-1", topic, key: None, headers: &[], outbox: || None };
         let message = Outgoing::new(&fields, payload.as_bytes(), &settings, false, None).unwrap();
         Ok(Entry { target: settings.target(&fields).unwrap(), message })
     }

@@ -147,7 +147,7 @@ mod tests {
     use super::*;
     use crate::settings::tests::{TOPIC, pairs};
 
-    const ORDER: Fields = Fields { id: "m-1", topic: "orders", key: None, headers: &[] };
+    const ORDER: Fields = Fields { id: "m-1", topic: "orders", key: None, headers: &[], outbox: || None };
 
     fn sent(message: &Fields<'_>, settings: &[(&str, &str)], is_fifo: bool) -> Result<Outgoing<'static>, String> {
         let settings = Settings::parse(pairs(&[&[TOPIC], settings].concat()))?;

@@ -138,7 +138,7 @@ pub mod tests {
 
     #[test]
     fn a_value_cannot_leave_its_place_in_an_address() {
-        let message = Fields { id: "m-1", topic: "orders", key: Some("a:b/c"), headers: &[] };
+        let message = Fields { id: "m-1", topic: "orders", key: Some("a:b/c"), headers: &[], outbox: || None };
 
         let target = Settings::parse(pairs(&[TOPIC])).unwrap().target(&message).unwrap();
 

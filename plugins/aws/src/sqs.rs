@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn each_entry_of_a_batch_needs_its_own_receipt() {
-        let fields = Fields { id: "m-1", topic: "a", key: None, headers: &[] };
+        let fields = Fields { id: "m-1", topic: "a", key: None, headers: &[], outbox: || None };
         let message = Outgoing::new(&fields, b"{}", &Settings::default(), false, None).unwrap();
         let body = json!({
             "Successful": [

@@ -17,7 +17,7 @@ pub fn outgoing(
     traceparent: Option<String>,
 ) -> Result<Outgoing, String> {
     let Message { id, topic, key, headers, payload, .. } = message;
-    let fields = Fields { id, topic, key: key.as_deref(), headers };
+    let fields = Fields { id, topic, key: key.as_deref(), headers, outbox: outboxd_plugin::outbox_name };
     let filled = |template: &Option<Template>| template.as_ref().map(|template| template.text(&fields)).transpose();
     let destination = filled(&settings.destination)?.unwrap_or_else(|| topic.clone());
     // Only the setting turns the key off. A message's empty key is a key: Kafka gives it one partition.

@@ -1,7 +1,9 @@
 //! Texts with places for a message to fill: `https://hooks.example.com/{key}`.
 
-/// A text of settings. A message's own values take the place of `{id}`, `{topic}`, `{key}` and `{header.NAME}`. Double braces, as in
-/// `{{secret:NAME}}`, are the host's to fill and stay as they are.
+use std::borrow::Cow;
+
+/// A text of settings. A message's own values take the place of `{id}`, `{topic}`, `{key}`, `{outbox}` and `{header.NAME}`.
+/// Double braces, as in `{{secret:NAME}}`, are the host's to fill and stay as they are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Template(Vec<Piece>);
 
@@ -16,6 +18,7 @@ enum Field {
     Id,
     Topic,
     Key,
+    Outbox,
     /// Its name in lower case.
     Header(String),
 }
@@ -26,6 +29,8 @@ pub struct Fields<'a> {
     pub topic: &'a str,
     pub key: Option<&'a str>,
     pub headers: &'a [(String, String)],
+    /// Returns the name of its outbox. It is a function, since few templates need that call to the host.
+    pub outbox: fn() -> Option<String>,
 }
 
 /// The header that marks a binary payload and holds its content type.
@@ -87,7 +92,7 @@ impl Template {
             [Piece::Field(field)] => match field.of(message)? {
                 // Only settings may ask for a secret, never a message.
                 value if value.contains("{{") => Err(format!("the message's {} is no URL", field.name())),
-                value => Ok(value.to_owned()),
+                value => Ok(value.into_owned()),
             },
             _ => self.fill(message, |field, value| match value {
                 // They would climb out of the path they were put into.
@@ -119,7 +124,7 @@ impl Template {
             .iter()
             .map(|piece| match piece {
                 Piece::Text(text) => Ok(text.clone()),
-                Piece::Field(field) => written(field, field.of(message)?),
+                Piece::Field(field) => written(field, &field.of(message)?),
             })
             .collect()
     }
@@ -130,9 +135,12 @@ fn field(name: &str) -> Result<Field, String> {
         "id" => Ok(Field::Id),
         "topic" => Ok(Field::Topic),
         "key" => Ok(Field::Key),
+        "outbox" => Ok(Field::Outbox),
         _ => match name.strip_prefix("header.") {
             Some(header) if !header.is_empty() => Ok(Field::Header(header.to_ascii_lowercase())),
-            _ => Err(format!("{{{name}}} is no place for a value; known: {{id}}, {{topic}}, {{key}}, {{header.NAME}}")),
+            _ => Err(format!(
+                "{{{name}}} is no place for a value; known: {{id}}, {{topic}}, {{key}}, {{outbox}}, {{header.NAME}}"
+            )),
         },
     }
 }
@@ -143,13 +151,18 @@ impl Field {
             Field::Id => "id".into(),
             Field::Topic => "topic".into(),
             Field::Key => "key".into(),
+            Field::Outbox => "outbox name".into(),
             Field::Header(name) => format!("header {name:?}"),
         }
     }
 
     /// The message's value: it must have one.
-    fn of<'a>(&self, message: &Fields<'a>) -> Result<&'a str, String> {
+    fn of<'a>(&self, message: &Fields<'a>) -> Result<Cow<'a, str>, String> {
         let value = match self {
+            Field::Outbox => {
+                let missing = || "{outbox} needs a relay with named [outboxes]".into();
+                return (message.outbox)().map(Cow::Owned).ok_or_else(missing);
+            }
             Field::Id => Some(message.id),
             Field::Topic => Some(message.topic),
             Field::Key => message.key,
@@ -158,7 +171,7 @@ impl Field {
                 header.map(|(_, value)| value.as_str())
             }
         };
-        let value = value.filter(|value| !value.is_empty());
+        let value = value.filter(|value| !value.is_empty()).map(Cow::Borrowed);
         value.ok_or_else(|| format!("the message has no {}, which the settings ask for", self.name()))
     }
 }
@@ -186,11 +199,18 @@ mod tests {
     use super::*;
 
     fn message<'a>(key: &'a str, headers: &'a [(String, String)]) -> Fields<'a> {
-        Fields { id: "m-1", topic: "orders.created", key: Some(key), headers }
+        Fields { id: "m-1", topic: "orders.created", key: Some(key), headers, outbox: || Some("tenants/acme".into()) }
     }
 
     fn url(template: &str, key: &str) -> Result<String, String> {
         Template::parse(template).unwrap().url(&message(key, &[]))
+    }
+
+    #[test]
+    fn the_outbox_is_one_segment_of_a_url() {
+        let url = Template::parse("https://a.example/{outbox}").unwrap().url(&message("7", &[]));
+
+        assert_eq!(url.unwrap(), "https://a.example/tenants%2Facme");
     }
 
     #[test]

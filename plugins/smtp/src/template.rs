@@ -57,7 +57,7 @@ impl Template {
 
     fn fill(&self, message: &Message, escape: impl Fn(String) -> String) -> Result<String, String> {
         let Message { id, topic, key, headers, .. } = message;
-        let fields = Fields { id, topic, key: key.as_deref(), headers };
+        let fields = Fields { id, topic, key: key.as_deref(), headers, outbox: outboxd_plugin::outbox_name };
         let filled = |piece: &Piece| match piece {
             Piece::Text(text) => Ok(text.clone()),
             Piece::Shared(shared) => shared.text(&fields).map(&escape),

@@ -5,8 +5,8 @@ use axum::extract::{Query, State};
 use maud::{Markup, html};
 use outboxd_base::times::{minute, now_ms, parse_moment};
 
-use super::context::url;
 use super::chart::{curve, source};
+use super::context::url;
 use super::frame::{Page, Shown};
 use super::layout::{link_with, periods, text};
 use super::notice;

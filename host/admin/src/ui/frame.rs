@@ -74,7 +74,8 @@ impl IntoResponse for ProblemPage {
 pub async fn around(State(relay): State<RelayInfo>, request: Request, next: Next) -> Response {
     let Session { access, csrf_token, .. } = request.extensions().get::<Session>().cloned().unwrap_or_default();
     let scope = request.extensions().get::<Scope>().cloned();
-    let context = Context::new(request.uri().path(), scope.as_ref().and_then(|scope| scope.name.as_deref()), csrf_token);
+    let context =
+        Context::new(request.uri().path(), scope.as_ref().and_then(|scope| scope.name.as_deref()), csrf_token);
     let respond = async {
         let (notice, mut response) = match Query::<Notice>::try_from_uri(request.uri()) {
             Ok(Query(notice)) => (notice.shown(), next.run(request).await),

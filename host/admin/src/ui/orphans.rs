@@ -5,8 +5,8 @@ use outboxd_plugin::PluginInfo;
 
 use super::layout::text;
 use crate::Admin;
-use crate::operations::format::sentence;
 use crate::operations::copies::confirmed;
+use crate::operations::format::sentence;
 use crate::operations::orphans::{Orphans, find};
 
 pub async fn list(admin: &Admin, plugins: &[PluginInfo]) -> Markup {

@@ -7,8 +7,8 @@ use axum::response::Redirect;
 use maud::{Markup, html};
 use outboxd_base::times::span;
 
-use super::context::{csrf_field, outbox_field, relative, url};
 use super::confirm::RATES;
+use super::context::{csrf_field, outbox_field, relative, url};
 use super::forms::Submitted;
 use super::frame::{Page, ProblemPage, Shown};
 use super::layout::{hidden, link, link_with, text};
@@ -78,6 +78,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
             @if prepared.is_too_large { p.caveat { (sentence(&too_large())) "." } }
             @if let Some(note) = counts.describe_fanned_out() { p.caveat { (sentence(&note)) ". Choose a subscriber or an endpoint above." } }
             @for note in [counts.describe_expired(), counts.describe_expired_skipped()].into_iter().flatten() { p.caveat { (sentence(&note)) "." } }
+            @if counts.delivered > 0 { p.hint { "Handlers run again, and publish their follow-ups and write-backs again." } }
             p.hint { (sentence(&reach)) "." }
             @if can_replay {
                 p {

@@ -6,8 +6,8 @@ use maud::{Markup, html};
 use outboxd_base::times::span;
 use outboxd_store::Period;
 
-use super::context::{csrf_field, url};
 use super::chart::curve;
+use super::context::{csrf_field, url};
 use super::layout::{hidden, link, text};
 use crate::operations::activity::Activity;
 use crate::operations::format::{counted, number};

@@ -60,7 +60,8 @@ impl Replaces for Postgres {
         let times = [6, 7, 8].map(|number| format!("${number} * interval '1 millisecond'")).join(", ");
         let function = outbox.in_postgres("replace");
         let select = format!("select {function}($1, $2, $3::json, $4, $5::jsonb, {times})::text {IN_TRANSACTION}");
-        let query = bound!(sqlx::query_scalar(AssertSqlSafe(select)), replace_key, max_wait, message).persistent(outbox.prepared);
+        let query = bound!(sqlx::query_scalar(AssertSqlSafe(select)), replace_key, max_wait, message)
+            .persistent(outbox.prepared);
         query.fetch_optional(&mut **transaction).await?.ok_or_else(PublishError::outside_transaction)
     }
 }
@@ -80,7 +81,8 @@ impl Replaces for MySql {
             sqlx::raw_sql(AssertSqlSafe(allow)).execute(&mut **transaction).await?;
         }
         let call = format!("call {}(?, ?, ?, ?, ?, ?, ?, ?)", outbox.in_mysql("replace"));
-        let called = bound!(sqlx::query(AssertSqlSafe(call)), replace_key, max_wait, message).execute(&mut **transaction).await;
+        let called =
+            bound!(sqlx::query(AssertSqlSafe(call)), replace_key, max_wait, message).execute(&mut **transaction).await;
         if large.is_some() {
             sqlx::raw_sql("set @outboxd_payload_max = @outboxd_callers_max").execute(&mut **transaction).await?;
         }

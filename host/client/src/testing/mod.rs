@@ -14,8 +14,8 @@ pub use self::connection::TestConnection;
 use self::connection::{Row, query};
 pub use self::expected::{Expected, Message};
 use self::schema::{literal, qualified};
-use crate::missing_table::{is_missing_table, with_advice};
 use crate::insert::uuid;
+use crate::missing_table::{is_missing_table, with_advice};
 use crate::{Outbox, PublishError, TableName};
 
 /// Creates the outbox as `outboxd migrate` does, unless it exists. On MySQL, creating it commits an open transaction.

@@ -8,6 +8,9 @@ use crate::{
     RetryPolicy, Target, Transition, decide, rest,
 };
 
+/// A retry that would come too late is due this long after its expiry, so that rounding cannot give it another attempt.
+const EXPIRY_MARGIN: Duration = Duration::from_millis(10);
+
 /// In an outage, a retry waits up to this multiple of the outage so far.
 const OUTAGE_FACTOR: u32 = 10;
 
@@ -98,7 +101,10 @@ impl Ended<'_> {
         };
         let slowed = outage.filter(|_| self.is_failure()).map_or(Duration::ZERO, |outage| self.slowed(outage, jitter));
         let is_slowed = slowed > *after;
-        *after = slowed.max(*after);
+        // It could only be dead-lettered then, and would keep an ordered key waiting for nothing.
+        let until_expired = self.past.expires_in.map(|left| left.saturating_sub(self.took) + EXPIRY_MARGIN);
+        *after = slowed.max(*after).min(until_expired.unwrap_or(Duration::MAX));
+        let earliest = earliest.min(*after);
         let (delay_ms, earliest_ms, plain_ms) = (milliseconds(*after), milliseconds(earliest), milliseconds(plain));
         let failing_ms = milliseconds(self.past.failing_for());
         let wait = Wait { cause: self.cause, delay_ms, earliest_ms, plain_ms, failing_ms, releases, is_slowed };

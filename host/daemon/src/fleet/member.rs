@@ -60,17 +60,29 @@ impl Members {
         }
         self.shared.metrics.set(name.clone(), None);
         self.show(&outbox, Err("it is being opened".into()));
-        let stopped = match self.open(&outbox, &stop).await {
-            Some(open) => self.deliver(&name, &outbox, open, stop).await,
-            None if self.shutdown.is_cancelled() => Stopped::Drained,
-            None => {
-                info!("the outbox was removed before it could be opened, so its messages were not counted");
-                Stopped::Drained
-            }
+        let run = async {
+            let Some(open) = self.open(&outbox, &stop).await else {
+                if !self.shutdown.is_cancelled() {
+                    info!("the outbox was removed before it could be opened, so its messages were not counted");
+                }
+                return Stopped::Drained;
+            };
+            self.deliver(&name, &outbox, open, stop.clone()).await
         };
-        self.outboxes.remove(&name);
-        self.shared.metrics.remove(&name);
-        self.names.lock().remove(&name);
+        let leave = || {
+            self.outboxes.remove(&name);
+            self.shared.metrics.remove(&name);
+            self.names.lock().remove(&name);
+        };
+        // A shard that has moved starts on its new node at once, like a second relay, while its calls end here.
+        let makes_way = async {
+            stop.cancelled().await;
+            (outbox.placement.is_some() && !self.shutdown.is_cancelled()).then(leave).is_some()
+        };
+        let (stopped, has_left) = tokio::join!(biased; run, makes_way);
+        if !has_left {
+            leave();
+        }
         stopped
     }
 
@@ -132,7 +144,15 @@ impl Members {
         let others = self.names.lock().len() - 1;
         let delay = stop.run_until_cancelled(sleep(SPREAD.mul_f64(others as f64 * fastrand::f64())));
         let maintain = async { delay.await.map(|()| open.maintain(&tasks, self.retention.clone(), Gauges::Fleet)) };
-        let (stopped, maintained) = tokio::join!(relay.run(stop.clone()), maintain);
+        // A statement makes a moved shard's store learn the new node, before the old one may be shut down.
+        let follow = async {
+            stop.cancelled().await;
+            if is_shard {
+                self.shutdown.run_until_cancelled(store.schema()).await;
+            }
+        };
+        let grace_starts = if is_shard { self.shutdown.clone() } else { stop.clone() };
+        let (stopped, maintained, ()) = tokio::join!(relay.run_and_drain(stop.clone(), grace_starts), maintain, follow);
         if maintained.is_none() {
             let (recent, store) = (open.recent.clone(), store.clone());
             tasks.start(|_| async move { recent.tallying.share(&*store).await });

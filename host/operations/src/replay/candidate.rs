@@ -40,7 +40,8 @@ impl Candidate {
                 key: summary.key,
             })
         };
-        let mut messages = Vec::from_iter(store.listed(ids, Extent::CAUSES).await?.into_iter().rev().filter_map(candidate));
+        let mut messages =
+            Vec::from_iter(store.listed(ids, Extent::CAUSES).await?.into_iter().rev().filter_map(candidate));
         // Only the original expires if it is replaced or cancelled after a copy was delivered.
         let delivered_original = |message: &Candidate| message.original().filter(|_| message.state == State::Delivered);
         let originals: Vec<MessageId> = messages.iter().filter_map(delivered_original).collect();

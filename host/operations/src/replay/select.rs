@@ -29,6 +29,9 @@ pub struct Selection {
     pub more: bool,
     fanned_out: u64,
     expired_skipped: u64,
+    discarded_skipped: u64,
+    /// The topics of the messages that were delivered before.
+    repeated_topics: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -111,6 +114,16 @@ impl Selection {
         counts
     }
 
+    pub fn describe_discarded_skipped(&self) -> Option<String> {
+        (self.discarded_skipped > 0)
+            .then(|| format!("skipping {}", counted(self.discarded_skipped, "discarded message")))
+    }
+
+    /// The topics whose handlers will run a second time, and publish their follow-ups again.
+    pub fn repeated_topics(&self) -> impl Iterator<Item = &str> {
+        self.repeated_topics.iter().map(String::as_str)
+    }
+
     /// The IDs of the messages that become pending, sorted.
     pub fn ids(&self) -> Vec<MessageId> {
         BTreeSet::from_iter(self.steps.iter().map(Step::id)).into_iter().collect()
@@ -133,6 +146,8 @@ struct Found {
     /// The topics of their originals.
     topics: BTreeSet<String>,
     expired: BTreeSet<MessageId>,
+    discarded: BTreeSet<MessageId>,
+    repeated_topics: BTreeSet<String>,
     fanned_out: u64,
 }
 
@@ -167,7 +182,14 @@ impl Replay {
         steps.sort_by_key(|step| step.seq);
         let more = stopped_early || steps.len() > limit;
         steps.truncate(limit);
-        Ok(Selection { steps, more, fanned_out: found.fanned_out, expired_skipped: found.expired.len() as u64 })
+        Ok(Selection {
+            steps,
+            more,
+            fanned_out: found.fanned_out,
+            expired_skipped: found.expired.len() as u64,
+            discarded_skipped: found.discarded.len() as u64,
+            repeated_topics: found.repeated_topics,
+        })
     }
 
     fn queries(&self) -> Vec<Query> {
@@ -274,7 +296,10 @@ impl Replay {
             State::Dead => !message.is_discarded || self.has_ids() || search.reasons.contains(&Reason::Discarded),
             _ => false,
         };
-        if applies && search.takes(message.state) {
+        if message.is_discarded && !applies {
+            found.discarded.extend((message.state == State::Dead).then_some(message.id));
+        } else if applies && search.takes(message.state) {
+            found.repeated_topics.extend((message.state == State::Delivered).then(|| message.topic.clone()));
             let (id, state, frees_dedup_key) = (message.id, message.state, message.original().is_some());
             let change = Change::Requeue(Requeue { id, state, frees_dedup_key, after: Duration::ZERO });
             self.add(Step { change, seq: message.seq, is_expired: message.is_expired }, found);

@@ -278,11 +278,14 @@ impl Loader {
         self.problems.clear(name);
         if let Some(old) = serving {
             version.previous.set(old.version.digest().clone()).ok();
-            // A canary needs the same subscriptions and endpoints, since otherwise the two versions have different topics.
-            if version.manifest.rollout.canary > 0.0
-                && version.manifest.subscriptions == old.version.manifest.subscriptions
-                && version.manifest.endpoints == old.version.manifest.endpoints
-            {
+            // The running version decides what is routed to the plugin, so a new topic would wait for the promotion.
+            let (new, running) = (&version.manifest, &old.version.manifest);
+            let has_same_routes = new.subscriptions == running.subscriptions
+                && new.endpoints == running.endpoints
+                && new.topics.iter().all(|topic| running.topics.contains(topic));
+            if new.rollout.canary > 0.0 && !has_same_routes {
+                tracing::info!(plugin = %name, "plugin {name} skips its canary, because it gets other messages than before");
+            } else if new.rollout.canary > 0.0 {
                 let trial = CanaryProgress::new(version.manifest.rollout);
                 let plugin = self.registry.with_canary(old, Canary { version, trial, content });
                 return Some(Candidate { plugin, content: None, past: Past::IsNew });

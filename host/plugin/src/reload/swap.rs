@@ -125,6 +125,10 @@ fn owned_subscription(subscriber: &Plugin, owner: &Plugin) -> Option<String> {
 pub(super) fn log_changes(before: &[Arc<Plugin>], after: &[Arc<Plugin>]) {
     for plugin in after.iter().filter(|plugin| !before.iter().any(|old| Arc::ptr_eq(old, plugin))) {
         let version = &plugin.version;
+        let newest = plugin.canary.as_ref().map_or(version, |canary| &canary.version);
+        for warning in newest.manifest.schedules.iter().filter_map(|schedule| schedule.timetable.warning()) {
+            tracing::warn!(plugin = %version.name, "the schedule of plugin {}: {warning}", version.name);
+        }
         if let Some(canary) = &plugin.canary {
             let (digest, rollout) = (canary.version.digest(), canary.version.manifest.rollout);
             let share = rollout.canary * 100.0;

@@ -276,7 +276,11 @@ impl Handlers for Registry {
         self.set.load().plugins.iter().map(|plugin| plugin.version.manifest.routing(&plugin.version.name)).collect()
     }
 
+    /// A canary's schedules apply at once. Ticks may be its only messages, and too few to promote it in years.
     fn schedules(&self) -> Vec<Schedule> {
-        self.set.load().plugins.iter().flat_map(|plugin| plugin.version.manifest.schedules.clone()).collect()
+        let set = self.set.load();
+        let newest =
+            set.plugins.iter().map(|plugin| plugin.canary.as_ref().map_or(&plugin.version, |canary| &canary.version));
+        newest.flat_map(|version| version.manifest.schedules.clone()).collect()
     }
 }

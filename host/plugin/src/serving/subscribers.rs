@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use outboxd_base::handler::{CallControl, Handled, Handler};
-use outboxd_core::{Blame, Claim, CopyTopic, FollowUp, Lineage, Order, Outcome, Reason, Spreading, Subscription, TopicPattern};
+use outboxd_core::{
+    Blame, Claim, CopyTopic, FollowUp, Lineage, Order, Outcome, Reason, Spreading, Subscription, TopicPattern,
+};
 
 use super::version::Version;
 use crate::manifest::Manifest;
@@ -110,7 +112,9 @@ impl FanOut {
     pub(super) fn of(topic: &str, serving: &[&Version], declared: &[Declared]) -> Option<(FanOut, Order)> {
         let recipients_of = |topic| recipients(topic, serving, declared);
         let waits_for_its_plugin = match CopyTopic::parse(topic) {
-            Some(CopyTopic::Subscriber { name, original }) => recipients_of(original).iter().any(|(one, _)| *one == name),
+            Some(CopyTopic::Subscriber { name, original }) => {
+                recipients_of(original).iter().any(|(one, _)| *one == name)
+            }
             Some(CopyTopic::Endpoints { .. }) => true,
             None => false,
         };

@@ -193,10 +193,16 @@ impl Relay {
 
     /// Delivers until `shutdown` is cancelled, then drains the calls in flight. Database errors are retried.
     pub async fn run(&self, shutdown: CancellationToken) -> Stopped {
+        self.run_and_drain(shutdown.clone(), shutdown).await
+    }
+
+    /// Like [`Relay::run`], but after `stop` the calls in flight have until their deadline. The grace period starts only at
+    /// `shutdown`.
+    pub async fn run_and_drain(&self, stop: CancellationToken, shutdown: CancellationToken) -> Stopped {
         let work = self.start(Until::Stopped);
         // With `Until::Stopped`, this never returns an error.
-        let _ = self.deliver(Until::Stopped, &work.attempts, &shutdown).await;
-        self.stop(work).await
+        let _ = self.deliver(Until::Stopped, &work.attempts, &stop).await;
+        self.stop(work, Some(shutdown)).await
     }
 
     /// Delivers all due messages and returns. It waits for rate limits, but not for retries or paused keys. It returns
@@ -204,7 +210,7 @@ impl Relay {
     pub async fn run_once(&self, shutdown: CancellationToken) -> Result<Once, StoreError> {
         let work = self.start(Until::NothingIsDue);
         let delivered = self.deliver(Until::NothingIsDue, &work.attempts, &shutdown).await;
-        let stopped = self.stop(work).await;
+        let stopped = self.stop(work, None).await;
         Ok(Once { stopped, has_claimed: delivered? })
     }
 
@@ -386,18 +392,22 @@ impl Relay {
         Work { attempts: Arc::new(attempts), end, background }
     }
 
-    /// Waits for calls during the grace period, interrupts the rest, and writes all results.
-    async fn stop(&self, work: Work) -> Stopped {
+    /// Waits for calls during the grace period, interrupts the rest, and writes all results. The period starts at
+    /// `grace_starts`, or now.
+    async fn stop(&self, work: Work, grace_starts: Option<CancellationToken>) -> Stopped {
         let Work { attempts, end, background } = work;
         // The process may outlive this outbox, so lease renewal must also end if the wait below times out.
         let _end = end.clone().drop_guard();
         self.slots.plugins.line_up(&[], false);
         let in_flight = attempts.running.len().saturating_sub(self.slots.plugins.queued());
         attempts.stopping.cancel();
-        let begun = Instant::now();
         let calls = attempts.running.clone();
         calls.close();
-        if in_flight > 0 {
+        if let Some(grace_starts) = grace_starts {
+            grace_starts.run_until_cancelled(calls.wait()).await;
+        }
+        let begun = Instant::now();
+        if in_flight > 0 && !calls.is_empty() {
             info!("stopping: {in_flight} calls are in flight and have {:.0?} to finish", self.options.grace);
         }
         let mut interrupted = 0;

@@ -8,7 +8,7 @@ use outboxd_admin::operations::orphans::{self, Orphans};
 use outboxd_base::input::{self, SETTINGS_BYTES_MAX};
 use outboxd_core::endpoint_rules::TEST_TOPIC;
 use outboxd_plugin::{Flaw, Manifest, ManifestFile, ManifestRules};
-use outboxd_store::{OutboxAdmin, Finding, TopicStats};
+use outboxd_store::{Finding, OutboxAdmin, TopicStats};
 
 use crate::config::Config;
 

@@ -19,6 +19,9 @@ pub async fn examine(options: StoreOptions, folder: &Folder) -> Option<Finding> 
         }
         stored => stored.ok()?,
     };
+    if let Some(warning) = schedules.clone().find_map(|schedule| schedule.timetable.warning()) {
+        return Some(Finding::warn(CHECK, warning, "change `cron` in the manifest"));
+    }
     let ahead = schedules.find_map(|schedule| {
         Some((&schedule.name, stored.get(&schedule.name)?.last_tick_ms.filter(|tick| *tick > stored.now_ms)?))
     });

@@ -72,6 +72,7 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
 
     /// Makes at most `limit` of the selected messages dead with reason `discarded`, and returns how many. A message that
     /// is being processed loses its lease. In an ordered topic, the keys continue without the discarded messages.
+    /// A replayed message that has had no attempt yet is delivered again instead, as it was before.
     async fn discard(&self, selection: &Selection, limit: u32) -> Result<u64, StoreError>;
 
     /// Makes at most `limit` of the selected pending messages due now, and returns how many. An overdue message counts,
@@ -103,6 +104,11 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
 
     /// Lets the next message of a blocked key go; the dead one stays dead. Answers whether the key was blocked.
     async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError>;
+
+    /// Gives no further message of a key a slot for `time`, and takes the slot from a head that is due but not claimed.
+    async fn pause_key(&self, _topic: &str, _key: &str, _time: Duration) -> Result<(), StoreError> {
+        Ok(())
+    }
 
     /// Ends the rest of a key, and makes a waiting message at its head due. Answers whether the key rested or the
     /// message waited.

@@ -102,6 +102,10 @@ impl<D: Database> OutboxAdmin for D {
         self.waking(self.execute(query!(self.sql().skip_key, topic, key)).await).map(Changed::from_rows)
     }
 
+    async fn pause_key(&self, topic: &str, key: &str, time: Duration) -> Result<(), StoreError> {
+        self.execute(query!(self.sql().pause_key, topic, key, time)).await.map(drop)
+    }
+
     async fn resume_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
         self.waking(self.execute(query!(self.sql().resume_key, topic, key)).await).map(Changed::from_rows)
     }

@@ -31,9 +31,14 @@ impl<D: Database> Cancellations for D {
         Ok(rows.into_iter().filter_map(parse).collect())
     }
 
-    async fn descendants(&self, of: &[Cancellation], dead_since_ms: Option<i64>) -> Result<Vec<Descendant>, StoreError> {
+    async fn descendants(
+        &self,
+        of: &[Cancellation],
+        dead_since_ms: Option<i64>,
+    ) -> Result<Vec<Descendant>, StoreError> {
         let ids = Vec::from_iter(of.iter().map(|one| one.id.to_string()));
-        let series_key = |one: &Cancellation| if let Kind::Series { key } = &one.kind { Some(key.clone()) } else { None };
+        let series_key =
+            |one: &Cancellation| if let Kind::Series { key } = &one.kind { Some(key.clone()) } else { None };
         let keys = Vec::from_iter(BTreeSet::from_iter(of.iter().filter_map(series_key)));
         let search = query!(self.sql().descendants, topics(of), ids, keys, dead_since_ms.map(|ms| ms.max(0)));
         let parse = |(topic, id, is_dead, stored): (Text, Text, bool, Text)| {

@@ -84,7 +84,8 @@ impl<D: Database> OutboxEndpoints for D {
             return Err(StoreError::Refused(rules::NOT_ENABLED.into()));
         }
         let id = format!("ep_{}", Uuid::now_v7().simple());
-        let taken: Vec<EndpointRow> = self.rows(query!(self.sql().endpoint_of_tenants, vec![new.tenant.clone()])).await?;
+        let taken: Vec<EndpointRow> =
+            self.rows(query!(self.sql().endpoint_of_tenants, vec![new.tenant.clone()])).await?;
         let (topics, headers) = (json!(new.topics).to_string(), json!(new.headers).to_string());
         // Another transaction may take a slot first.
         for slot in 1..=rules::ENDPOINTS_PER_TENANT_MAX as i64 {

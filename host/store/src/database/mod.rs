@@ -158,8 +158,13 @@ pub(crate) trait Database: Send + Sync {
     async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError>;
 
     /// Deletes at most `limit` finished messages, after the `skip` oldest.
-    async fn purge_batch(&self, state: Finished, older_than: Duration, limit: i64, skip: i64)
-    -> Result<u64, StoreError>;
+    async fn purge_batch(
+        &self,
+        state: Finished,
+        older_than: Duration,
+        limit: i64,
+        skip: i64,
+    ) -> Result<u64, StoreError>;
 
     async fn purge_replace_keys(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
         self.execute(query!(self.sql().purge_replacements, older_than, limit)).await
@@ -179,7 +184,12 @@ pub(crate) trait Database: Send + Sync {
     async fn scan_window(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError>;
 
     /// Returns `None` unless the database has something faster than a scan and a listing.
-    async fn scan_with_failures(&self, _: &Search, _: u32, _: u32) -> Result<Option<(Scanned, Vec<Listed>)>, StoreError> {
+    async fn scan_with_failures(
+        &self,
+        _: &Search,
+        _: u32,
+        _: u32,
+    ) -> Result<Option<(Scanned, Vec<Listed>)>, StoreError> {
         Ok(None)
     }
 

@@ -53,7 +53,10 @@ impl<D: Database> OutboxRecords for D {
         self.change_messages(query!(self.sql().take_back, ids)).await
     }
 
-    async fn keep(&self, Intervention { id, who, via, action, what, changed, .. }: &Intervention) -> Result<(), StoreError> {
+    async fn keep(
+        &self,
+        Intervention { id, who, via, action, what, changed, .. }: &Intervention,
+    ) -> Result<(), StoreError> {
         self.execute(query!(self.sql().keep, id, who, via, action, what, *changed)).await.map(drop)
     }
 
@@ -66,6 +69,8 @@ impl<D: Database> OutboxRecords for D {
     }
 
     async fn tallies(&self, period: Period) -> Result<Tallies, StoreError> {
-        self.rows(query!(self.sql().tallies, period.slot_ms(), period.slots(), TALLIES_MAX)).await.map(record_rows::tallies)
+        self.rows(query!(self.sql().tallies, period.slot_ms(), period.slots(), TALLIES_MAX))
+            .await
+            .map(record_rows::tallies)
     }
 }

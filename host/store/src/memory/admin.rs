@@ -157,8 +157,15 @@ impl OutboxAdmin for MemoryStore {
         let now = table.now();
         let may = |row: &Row| states.contains(&row.state) && !(row.state == State::Dead && is_discarded(row));
         let discarded = change(&mut table.rows, &ids, limit, may, |row| {
-            row.state = State::Dead;
             row.lease_id = None;
+            if let Some(last) = row.history.last().filter(|_| row.is_first_attempt())
+                && row.history.iter().any(|entry| entry.result == "delivered")
+            {
+                (row.delivered_at, row.attempts) = (Some(last.at_ms), last.attempt);
+                (row.state, row.reason, row.last_error) = (State::Delivered, None, None);
+                return;
+            }
+            row.state = State::Dead;
             row.reason = Some(Reason::Discarded.as_str().into());
             row.last_error = Some("discarded by a person".into());
             row.dead_at = Some(now);
@@ -224,6 +231,11 @@ impl OutboxAdmin for MemoryStore {
         let skipped = self.table().skip_key(topic, key);
         self.signal.raise();
         Ok(Changed::from_rows(u64::from(skipped)))
+    }
+
+    async fn pause_key(&self, topic: &str, key: &str, time: Duration) -> Result<(), StoreError> {
+        self.table().pause_key(topic, key, time);
+        Ok(())
     }
 
     async fn resume_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {

@@ -51,7 +51,8 @@ impl MemoryStore {
             let original = row.lineage().original().filter(|of| of.topic == topic && of.key == Some(key));
             if original.is_some() || (row.topic == topic && row.key.as_deref() == Some(key)) {
                 let original = original.and_then(|of| of.message_id());
-                let series = (row.state == State::Processing).then(|| row.ancestors().series.or(original).unwrap_or(id));
+                let series =
+                    (row.state == State::Processing).then(|| row.ancestors().series.or(original).unwrap_or(id));
                 found.push((id, original, series));
             }
         }
@@ -65,7 +66,9 @@ impl MemoryStore {
     /// Cancels one message, or its copies if it was copied already.
     pub fn cancel_id(&self, id: MessageId) -> MemoryCancelled {
         let mut table = self.table();
-        let matches = |(own, row): &(MessageId, &Row)| [Some(*own), row.ancestors().original, row.ancestors().via].contains(&Some(id));
+        let matches = |(own, row): &(MessageId, &Row)| {
+            [Some(*own), row.ancestors().original, row.ancestors().via].contains(&Some(id))
+        };
         let found: Vec<MessageId> = table.unfinished().filter(matches).map(|(id, _)| id).collect();
         if let Some(original) = table.rows.get(&id).filter(|row| row.state == State::Delivered && !found.is_empty()) {
             let topic = original.topic.clone();
@@ -128,7 +131,8 @@ impl Table {
         if self.cancellations.is_empty() {
             return false;
         }
-        let (Ancestors { original, via, series }, is_recorded) = (row.ancestors(), |record| self.cancellations.contains_key(&record));
+        let (Ancestors { original, via, series }, is_recorded) =
+            (row.ancestors(), |record| self.cancellations.contains_key(&record));
         let had_attempt = row.attempts > u32::from(row.state == State::Processing);
         let key = row.lineage().original().map_or(row.key.as_deref(), |of| of.key);
         let is_withdrawn = |id| is_recorded((id, Kind::Started)) || (had_attempt && is_recorded((id, Kind::Spared)));
@@ -137,7 +141,10 @@ impl Table {
     }
 
     fn unfinished(&self) -> impl Iterator<Item = (MessageId, &Row)> {
-        self.rows.iter().filter(|(_, row)| !matches!(row.state, State::Delivered | State::Dead)).map(|(id, row)| (*id, row))
+        self.rows
+            .iter()
+            .filter(|(_, row)| !matches!(row.state, State::Delivered | State::Dead))
+            .map(|(id, row)| (*id, row))
     }
 
     pub(super) fn purge_replacements(&mut self, older_than: Duration, limit: u32) -> u64 {

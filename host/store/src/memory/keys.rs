@@ -186,6 +186,15 @@ impl Table {
         key.head.as_ref().is_some_and(|id| !is_live(id))
     }
 
+    pub(super) fn pause_key(&mut self, topic: &str, key: &str, time: std::time::Duration) {
+        let now = self.now();
+        let key = self.keys.entry((topic.to_owned(), key.to_owned())).or_insert_with(|| StoredKey::new(now));
+        key.free_at = key.free_at.max(now + crate::row::milliseconds(time));
+        key.head.take_if(|head| {
+            self.rows.get(head).is_some_and(|row| row.state == State::Pending && row.available_at <= now)
+        });
+    }
+
     pub(super) fn resume_key(&mut self, topic: &str, key: &str) -> bool {
         let now = self.now();
         let Some(key) = self.keys.get_mut(&(topic.to_owned(), key.to_owned())) else { return false };

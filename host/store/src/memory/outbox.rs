@@ -71,7 +71,11 @@ impl OutboxStore for MemoryStore {
 
     async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
         let table = self.table();
-        Ok(ids.iter().copied().filter(|id| table.rows.get(id).is_some_and(|row| table.is_cancelled(*id, row))).collect())
+        Ok(ids
+            .iter()
+            .copied()
+            .filter(|id| table.rows.get(id).is_some_and(|row| table.is_cancelled(*id, row)))
+            .collect())
     }
 
     fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {

@@ -110,7 +110,12 @@ impl Database for MySql {
         keys.await
     }
 
-    async fn choose(&self, ids: Vec<MessageId>, operation: Operation, limit: u32) -> Result<Vec<MessageId>, StoreError> {
+    async fn choose(
+        &self,
+        ids: Vec<MessageId>,
+        operation: Operation,
+        limit: u32,
+    ) -> Result<Vec<MessageId>, StoreError> {
         match operation {
             Operation::Redrive => self.choose_where(&ids, fill!("phase = 'dead'"), "ended_at, id", limit).await,
             _ => self.choose_where(&ids, fill!("state = 'pending'"), "id", limit).await,
@@ -222,7 +227,9 @@ impl Database for MySql {
     }
 
     async fn write_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
-        let slot_now = |period: Period| fill!("timestampdiff(second, '1970-01-01', utc_timestamp()) * 1000 div ?1", period.slot_ms());
+        let slot_now = |period: Period| {
+            fill!("timestampdiff(second, '1970-01-01', utc_timestamp()) * 1000 div ?1", period.slot_ms())
+        };
         // Relays lock the rows in one order.
         let mut tallies: Vec<&Tally> = tallies.iter().collect();
         tallies.sort_by_key(|tally| (&tally.topic, &tally.cause));

@@ -5,11 +5,11 @@ use std::time::{Duration, SystemTime};
 use sqlx::Connection;
 
 use super::Statements;
-use super::privileges::PRIVILEGE_LACKING;
 use super::connect::settings;
 use super::driver::connector;
 use super::literal::fill;
 use super::migrate::version_of;
+use super::privileges::PRIVILEGE_LACKING;
 use super::procedures;
 use super::server::server;
 use super::session::{Session, answer};

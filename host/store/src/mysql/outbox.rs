@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::failure::{Past, Position, Sleeper};
-use outboxd_core::{MessageId, Checkpoint, Held, Lane, LeaseStatus, Settlement};
+use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
 use uuid::Uuid;
 
 use super::MySql;
 use super::effects::publish;
-use super::privileges;
 use super::literal::{Sql, fill, list};
+use super::privileges;
 use super::turns::{Locked, hex, update_keys};
 use crate::change::{Change, DELETED};
 use crate::claiming::claim;
@@ -75,7 +75,9 @@ impl OutboxStore for MySql {
 
     async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
         let table = self.table.clone();
-        self.people.run(move |session| Box::pin(privileges::missing(session, fill!(session.sql.may_insert), "insert", table))).await
+        self.people
+            .run(move |session| Box::pin(privileges::missing(session, fill!(session.sql.may_insert), "insert", table)))
+            .await
     }
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {

@@ -79,7 +79,8 @@ impl Database for Postgres {
         after: Option<MessageId>,
         limit: u32,
     ) -> Result<Vec<SummaryRow>, StoreError> {
-        self.rows(query!(self.sql.list, state.map(State::as_str), topic.as_deref(), reason.as_deref(), after, limit)).await
+        self.rows(query!(self.sql.list, state.map(State::as_str), topic.as_deref(), reason.as_deref(), after, limit))
+            .await
     }
 
     async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::failure::{Past, Pick, Position, Sleeper};
-use outboxd_core::{MessageId, Checkpoint, Held, KEY_FAILURES_MAX, Lane, LeaseStatus, Order, Settlement};
+use outboxd_core::{Checkpoint, Held, KEY_FAILURES_MAX, Lane, LeaseStatus, MessageId, Order, Settlement};
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgRow;
 use uuid::Uuid;

@@ -108,7 +108,8 @@ impl Database for Sqlite {
 
     async fn scan_window(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError> {
         let (sql, replacements) = search.statement(&self.sql.scan, |index| format!("?17 ->> {index}"));
-        let query = bound(query!(sql, window, limit)).bind(search.is_wide()).bind(json!(search.state_words()).to_string());
+        let query =
+            bound(query!(sql, window, limit)).bind(search.is_wide()).bind(json!(search.state_words()).to_string());
         let query = query.bind(search.ids.start().to_string()).bind(search.ids.end().to_string());
         let query = query.bind((search.time_ms != Search::ALWAYS).then_some(search.time_ms.start));
         let lists = [json!(search.topics), json!(search.keys), json!(search.reason_words())];
@@ -134,7 +135,11 @@ impl Database for Sqlite {
 }
 
 impl Sqlite {
-    async fn fetch<T: for<'r> FromRow<'r, SqliteRow>>(&self, reader: Reader, query: Bound) -> Result<Vec<T>, StoreError> {
+    async fn fetch<T: for<'r> FromRow<'r, SqliteRow>>(
+        &self,
+        reader: Reader,
+        query: Bound,
+    ) -> Result<Vec<T>, StoreError> {
         let rows = match reader {
             Reader::Operator => self.ask(move |connection| Box::pin(query.fetch_all(connection))).await?,
             _ => self.read(move |connection| Box::pin(query.fetch_all(connection))).await?,

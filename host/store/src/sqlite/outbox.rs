@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::failure::{Past, Pick, Position, Sleeper};
-use outboxd_core::{MessageId, Checkpoint, Held, Lane, LeaseId, LeaseStatus, Order, Settlement};
+use outboxd_core::{Checkpoint, Held, Lane, LeaseId, LeaseStatus, MessageId, Order, Settlement};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Connection};
 use tracing::warn;

@@ -11,7 +11,6 @@ use maud::{Markup, html};
 use outboxd_base::times::span;
 use outboxd_store::KeyState;
 
-use crate::ui::context::url;
 use crate::fleet::Selection;
 use crate::operations::across::{Across, Named};
 use crate::operations::activity::Activity;
@@ -20,6 +19,7 @@ use crate::operations::find;
 use crate::operations::format::{counted, number, sentence};
 use crate::query::{Fields, KeysQuery, parse_id};
 use crate::ui::chart::curve;
+use crate::ui::context::url;
 use crate::ui::frame::{Page, ProblemPage, Shown};
 use crate::ui::layout::{link, link_with, moment, periods, text};
 use crate::{Admin, topics, ui};

@@ -8,12 +8,12 @@ use axum::extract::{Query, State};
 use maud::{Markup, html};
 use outboxd_base::times::span;
 
-use crate::ui::context::{outbox_field, relative, url};
 use crate::error::Problem;
 use crate::fleet::{FleetAdmin, OutboxStatus, Selection};
 use crate::operations::activity::Activity;
 use crate::operations::format::{number, sentence};
 use crate::query::Fields;
+use crate::ui::context::{outbox_field, relative, url};
 use crate::ui::frame::{Page, Shown};
 use crate::ui::layout::{link, periods, text};
 use crate::ui::status::{self, Finding, LATE_MS};

@@ -6,6 +6,7 @@
 //! results of calls in flight are then still written.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 use sqlx::postgres::PgConnection;
@@ -28,6 +29,8 @@ pub(crate) struct Guard {
     connect: Connect,
     /// Connections to the node that the shard has moved to. They are outside that server's budget.
     moved: Mutex<Option<(Node, Pool)>>,
+    /// Flips with each failure, since either the old or the new node may have been shut down.
+    starts_at_home: AtomicBool,
 }
 
 enum Tried<T, F> {
@@ -42,20 +45,36 @@ impl Guard {
         // A move waits only for the WAL that is written, so it could miss a claim that committed asynchronously.
         let lock = format!("set local synchronous_commit to default; select * from {{lock_shard}}({})", shard.id);
         let begin = format!("{begin}; {}", names(&options.table).write_into(&lock)).into();
-        Guard { begin, options: options.clone(), connect, moved: Mutex::default() }
+        Guard {
+            begin,
+            options: options.clone(),
+            connect,
+            moved: Mutex::default(),
+            starts_at_home: AtomicBool::new(false),
+        }
     }
 
-    /// Runs `work` as one transaction. `home` leads to the node where the shard was discovered. It is always asked first,
-    /// because the shard may come back before discovery has noticed that it left.
+    /// Runs `work` as one transaction. `home` leads to the node where the shard was discovered.
     pub(crate) async fn run<T, F>(&self, home: &Connections<PgConnection>, work: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: for<'c> FnOnce(&'c mut PgConnection) -> Work<'c, T> + Send + 'static,
     {
-        let (node, work) = match self.try_on(home, work).await? {
-            Tried::Elsewhere(node, work) => (node, work),
+        let starts_at_home = self.starts_at_home.load(Relaxed);
+        let moved = self.moved.lock().as_ref().filter(|_| !starts_at_home).map(|(_, connections)| connections.clone());
+        let tried = self.try_on(moved.as_deref().unwrap_or(home), work).await;
+        let is_unavailable = matches!(tried, Err(StoreError::Unavailable(_)));
+        self.starts_at_home.store(is_unavailable && !starts_at_home, Relaxed);
+        let (node, work) = match tried? {
+            Tried::Elsewhere(node, work) => {
+                // The shard may have come back before discovery noticed that it left.
+                self.starts_at_home.store(moved.is_some(), Relaxed);
+                (node, work)
+            }
             Tried::Done(answer) => {
-                *self.moved.lock() = None;
+                if moved.is_none() {
+                    *self.moved.lock() = None;
+                }
                 return Ok(answer);
             }
         };

@@ -8,7 +8,7 @@ mod discovery;
 pub(super) mod doctor;
 pub(super) mod guard;
 mod migrate;
-pub(super) mod statements;
+pub(crate) mod statements;
 
 pub use discovery::{Node, Placement, Shard, Shards, shards};
 pub use doctor::examine_cluster;

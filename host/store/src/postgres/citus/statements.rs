@@ -135,6 +135,7 @@ pub(crate) fn of_shard(table: &TableName, shard: &Shard) -> Statements {
         &mut common.endpoint_enable,
         &mut common.endpoint_delete,
         &mut common.endpoint_counts,
+        &mut common.pause_key,
         &mut sql.endpoint_grant,
     ] {
         statement.replace("select {unsupported}('customer endpoints')");

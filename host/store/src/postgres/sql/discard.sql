@@ -1,11 +1,13 @@
 -- Makes undelivered messages dead and returns them: $1 ids, $2 the states that they may be in, $3 most messages.
--- A message that is being processed loses its lease.
+-- A message that is being processed loses its lease. A replay that has had no attempt is undone instead.
 update {table} as m
-set state = 'dead',
-    lease_id = null,
-    reason = 'discarded',
-    last_error = 'discarded by a person',
-    dead_at = now()
+set state = case when {is_waiting_replay} then 'delivered' else 'dead' end,
+    reason = case when {is_waiting_replay} then null else 'discarded' end,
+    last_error = case when {is_waiting_replay} then null else 'discarded by a person' end,
+    dead_at = case when {is_waiting_replay} then null else now() end,
+    delivered_at = case when {is_waiting_replay} then to_timestamp((history -> -1 ->> 'at_ms')::bigint / 1e3) else delivered_at end,
+    attempts = case when {is_waiting_replay} then (history -> -1 ->> 'attempt')::integer else attempts end,
+    lease_id = null
 where m.id = any (array(
     select l.id
     from {table} as l

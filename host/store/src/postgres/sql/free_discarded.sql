@@ -5,8 +5,6 @@ with of_key as materialized (
     select m.topic, m.key, array_agg(m.id) as ids
     from {table} as m
     where m.id = any ($1::uuid[])
-        and m.state = 'dead'
-        and m.reason = 'discarded'
         and m.key is not null
     group by m.topic, m.key
 ),

@@ -1,0 +1,53 @@
+//! Features used together. A seed draws a configuration and a run of operations, with lagging and failing targets, for real
+//! relays. Afterwards everything must have ended, and each numbered guarantee must hold.
+//!
+//! `OUTBOXD_COMBINATIONS_MINUTES` runs further seeds for that long, from `OUTBOXD_COMBINATIONS_SEED` on. Those also kill and
+//! freeze relays.
+
+mod check;
+mod draw;
+mod world;
+
+use std::time::{Duration, Instant};
+
+use outboxd_test_support::setting;
+use outboxd_test_support::stage::Stage;
+
+use self::draw::Scenario;
+use self::world::World;
+
+fn run(stage: fn() -> Stage, quick_seeds: [u64; 2]) {
+    let run_seed = |seed, disturbs| {
+        let scenario = Scenario::draw(seed, disturbs);
+        println!("seed {seed}: {:?}", scenario.setup);
+        let mut world = World::start(stage(), &scenario.setup);
+        scenario.steps.iter().for_each(|step| world.perform(step));
+        let findings = world.finish().err().into_iter().chain(check::findings(&world)).collect::<Vec<_>>();
+        assert!(findings.is_empty(), "seed {seed}: {findings:#?}\n{:?}\n{}", scenario.setup, world.describe());
+    };
+    let Some(minutes) = setting::<u64>("OUTBOXD_COMBINATIONS_MINUTES") else {
+        return quick_seeds.into_iter().for_each(|seed| run_seed(seed, false));
+    };
+    let (first, end) = (setting("OUTBOXD_COMBINATIONS_SEED"), Instant::now() + Duration::from_secs(60 * minutes));
+    for seed in first.unwrap_or_else(|| fastrand::u64(..1 << 40)).. {
+        run_seed(seed, true);
+        if Instant::now() >= end {
+            break;
+        }
+    }
+}
+
+#[test]
+fn the_guarantees_hold_on_sqlite() {
+    run(Stage::sqlite, [1, 2]);
+}
+
+#[test]
+fn the_guarantees_hold_on_postgres() {
+    run(Stage::postgres, [3, 4]);
+}
+
+#[test]
+fn the_guarantees_hold_on_mysql() {
+    run(Stage::mysql, [5, 6]);
+}

@@ -114,6 +114,32 @@ fn a_message_that_is_cancelled_while_its_batch_waits_is_left_out() {
 }
 
 #[test]
+fn a_message_that_is_cancelled_in_its_last_attempt_gets_no_dead_letter_event_and_no_call_of_a_split() {
+    let source = "import { jsonOf, post, setting } from 'outboxd';
+        export function handleBatch(messages) { post(setting('url'), messages.map(jsonOf)); throw new Error('bug'); }";
+    for count in [1, 2] {
+        let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+        write(&stage, "rows.js", source);
+        let retry = "retry = { max_attempts = 1, dead_letter_topic = \"failed\" }";
+        let batch = format!("batch = {{ count = {count}, wait = \"10s\" }}");
+        write(&stage, "rows.toml", &format!("{HOSTS}\nsettings.url = {:?}\n{retry}\n{batch}", receiver.url("/")));
+        stage.publish_lines_of_key("rows", "k", &vec!["1".into(); count]);
+        let database = stage.database.clone();
+        receiver.answer(move |_| {
+            let database = database.clone();
+            let cancel = move || sql::execute(&database, "insert into outbox_cancel (topic, key) values ('rows', 'k')");
+            std::thread::spawn(cancel).join().unwrap();
+            Answer::status(200).after(Duration::from_millis(300))
+        });
+
+        let _relay = stage.relay();
+
+        assert!(wait_for(PATIENCE, || self::count(&stage, "topic = 'rows'") == 0));
+        assert_eq!((receiver.count(), self::count(&stage, "true")), (1, 0), "a batch of {count}");
+    }
+}
+
+#[test]
 fn an_ordered_endpoint_gets_what_it_missed_before_the_events_that_are_due() {
     let (stage, receiver) = (Stage::sqlite(), Receiver::start());
     let manifest = format!("component = \"builtin:webhook\"\n{HOSTS}\nendpoints.tenant = \"{{key}}\"\nordered = true");

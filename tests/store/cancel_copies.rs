@@ -14,6 +14,7 @@ on_every_store! {
     endpoint_copies_of_a_cancelled_copy_in_flight_are_never_claimed
     a_replace_deletes_dead_copies_and_a_cancel_leaves_them
     each_copy_of_a_version_at_its_maximum_wait_gets_one_attempt_however_late
+    a_lagging_endpoint_keeps_one_version_at_its_maximum_wait_for_each_key
     a_withdrawn_original_expires_so_that_a_replay_skips_it
     a_cancel_ends_the_series_of_a_message_in_flight_and_leaves_its_other_follow_ups
     a_message_in_flight_can_be_asked_whether_it_is_cancelled
@@ -114,6 +115,23 @@ async fn each_copy_of_a_version_at_its_maximum_wait_gets_one_attempt_however_lat
     assert_eq!(left(&store).await, [latest]);
 }
 
+async fn a_lagging_endpoint_keeps_one_version_at_its_maximum_wait_for_each_key(store: TestStore) {
+    let mut versions = Vec::new();
+    for key in ["a", "b"].repeat(4) {
+        versions.push(store.replace(key, draft(TOPIC), Some(Duration::ZERO)).await.unwrap());
+        copy_for_endpoints(&store, &store.claim_one().await).await;
+        store.complete_cancellations().await;
+    }
+
+    let waiting = claim_topic(&store, ENDPOINT_COPIES).await;
+
+    let original = |claim: &Claim| Lineage::of(&claim.message).original().unwrap().message_id().unwrap();
+    let mut positions =
+        Vec::from_iter(waiting.iter().map(|claim| versions.iter().position(|id| *id == original(claim))));
+    positions.sort();
+    assert_eq!(positions, [0, 0, 1, 1, 6, 6, 7, 7].map(Some));
+}
+
 async fn a_withdrawn_original_expires_so_that_a_replay_skips_it(store: TestStore) {
     let mut originals = Vec::new();
     for key in ["replaced", "cancelled", "by ID", "kept"] {
@@ -124,10 +142,13 @@ async fn a_withdrawn_original_expires_so_that_a_replay_skips_it(store: TestStore
     store.replace("replaced", draft(TOPIC), None).await.unwrap();
     store.cancel(TOPIC, "cancelled").await.unwrap();
     store.cancel_id(originals[2]).await.unwrap();
-    store.complete_cancellations().await;
 
-    for (id, is_expired) in originals.into_iter().zip([true, true, true, false]) {
-        assert_eq!(store.admin.replays().unwrap().replay_facts(&[id]).await.unwrap()[0].is_expired, is_expired);
+    for moment in ["before a relay completes the cancellations", "afterwards"] {
+        for (id, is_expired) in originals.iter().zip([true, true, true, false]) {
+            let facts = store.admin.replays().unwrap().replay_facts(&[*id]).await.unwrap();
+            assert_eq!(facts[0].is_expired, is_expired, "{moment}");
+        }
+        store.complete_cancellations().await;
     }
 }
 

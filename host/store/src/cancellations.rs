@@ -6,7 +6,7 @@
 //!
 //! Each step can be repeated, and the record is deleted last, so any number of relays can do this without a transaction.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -35,7 +35,8 @@ pub(crate) enum Kind {
     Started,
     /// `ID deleted`: only its key may have to be freed. A new message with that ID is not affected.
     Deleted,
-    /// `ID spared`: it is replaced, but has reached its maximum wait. It and each of its copies get one attempt.
+    /// `ID spared`: it is replaced, but has reached its maximum wait. It gets one attempt, and so does each of its copies
+    /// unless its recipient still waits for an older spared one.
     Spared,
     /// `ID copied`: the producer has cancelled its copies, so a replay must not make new ones.
     Copied,
@@ -104,6 +105,16 @@ pub(crate) struct Descendant {
     pub(crate) ancestors: Ancestors,
 }
 
+/// A spared message that waits for its attempt.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Spared {
+    pub(crate) id: MessageId,
+    pub(crate) topic: String,
+    pub(crate) key: Option<String>,
+    /// It differs from `key` in an endpoint's copy.
+    pub(crate) original_key: Option<String>,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Deletes the messages, unless they are locked.
@@ -128,6 +139,9 @@ pub(crate) trait Cancellations: Sync {
     /// reads one snapshot, so it misses no message that moves meanwhile.
     async fn descendants(&self, of: &[Cancellation], dead_since_ms: Option<i64>)
     -> Result<Vec<Descendant>, StoreError>;
+
+    /// Finds those in the topics of these cancellations.
+    async fn spared(&self, like: &[Cancellation]) -> Result<Vec<Spared>, StoreError>;
 
     /// Returns how many rows it changed.
     async fn perform(&self, step: Step, cancellations: &[Cancellation]) -> Result<u64, StoreError>;
@@ -179,8 +193,21 @@ pub(crate) async fn complete(store: &impl Cancellations, limit: u32) -> Result<u
     implied.sort();
     // Deleting the members now lets their series end even if such records alone fill the limit.
     let changed = perform(store, Step::Record, &implied).await? + perform(store, Step::Remove, &members).await?;
+    implied.retain(|one| one.kind == Kind::Spared);
+    if !implied.is_empty() {
+        perform(store, Step::Record, &surplus(store.spared(&implied).await?)).await?;
+    }
     perform(store, Step::Forget, &finished).await?;
     Ok(if finished.is_empty() { changed } else { finished.len() as u64 })
+}
+
+/// Cancels all but the oldest spared copy of each recipient and key, as a replace does for an owner. Otherwise a recipient that
+/// lags would collect one version for each maximum wait.
+fn surplus(mut copies: Vec<Spared>) -> Vec<Cancellation> {
+    copies.sort();
+    let mut seen = BTreeSet::new();
+    let later = copies.iter().filter(|one| !seen.insert((&one.topic, &one.key, &one.original_key)));
+    later.map(|one| Cancellation { id: one.id, kind: Kind::Started, topic: one.topic.clone() }).collect()
 }
 
 /// The result is sorted.

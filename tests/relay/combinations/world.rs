@@ -162,7 +162,7 @@ impl World {
         };
         let order = match plugin.order {
             Order::None => "",
-            Order::Block => "ordered = true",
+            Order::Block => "ordered = true\non_dead = \"block\"",
             Order::Skip => "ordered = true\non_dead = \"skip\"",
             Order::PerKey => "limits.per_key = 2",
         };

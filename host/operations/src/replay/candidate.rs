@@ -42,15 +42,9 @@ impl Candidate {
         };
         let mut messages =
             Vec::from_iter(store.listed(ids, Extent::CAUSES).await?.into_iter().rev().filter_map(candidate));
-        // Only the original expires if it is replaced or cancelled after a copy was delivered.
-        let delivered_original = |message: &Candidate| message.original().filter(|_| message.state == State::Delivered);
-        let originals: Vec<MessageId> = messages.iter().filter_map(delivered_original).collect();
-        if !originals.is_empty() {
-            let originals = store.replays()?.replay_facts(&originals).await?;
-            let expired: HashSet<MessageId> = originals.iter().filter(|one| one.is_expired).map(|one| one.id).collect();
-            for message in &mut messages {
-                message.is_expired |= delivered_original(message).is_some_and(|id| expired.contains(&id));
-            }
+        let expired = expired(store, messages.iter().filter_map(Candidate::delivered_original).collect()).await?;
+        for message in &mut messages {
+            message.is_expired |= message.delivered_original().is_some_and(|id| expired.contains(&id));
         }
         Ok(messages)
     }
@@ -68,6 +62,11 @@ impl Candidate {
         self.lineage().original()?.message_id()
     }
 
+    /// The original of a delivered copy. Only that one expires if the message is replaced or cancelled now.
+    pub fn delivered_original(&self) -> Option<MessageId> {
+        self.original().filter(|_| self.state == State::Delivered)
+    }
+
     pub fn is_endpoint_copy(&self) -> bool {
         CopyTopic::is_for_endpoints(&self.topic)
     }
@@ -83,4 +82,10 @@ impl Candidate {
             None => self.was_copied || plugins.iter().any(|plugin| plugin.subscribes_to(&self.topic)),
         }
     }
+}
+
+/// Returns those of the messages that have expired, or were cancelled or replaced.
+pub async fn expired(store: &dyn OutboxAdmin, ids: Vec<MessageId>) -> Result<HashSet<MessageId>, StoreError> {
+    let facts = if ids.is_empty() { Vec::new() } else { store.replays()?.replay_facts(&ids).await? };
+    Ok(facts.iter().filter(|one| one.is_expired).map(|one| one.id).collect())
 }

@@ -115,7 +115,10 @@ impl Replay {
         let (replays, mut changed) = (store.replays()?, 0);
         for steps in selection.steps.chunks(BATCH as usize) {
             let (mut requeued, mut copies) = (Vec::new(), Vec::new());
-            for (index, step) in steps.iter().enumerate() {
+            let required = Vec::from_iter(steps.iter().flat_map(|step| step.requires.iter().copied()));
+            let expired = candidate::expired(store, required).await.map_err(|error| Broken { changed, error })?;
+            let current = steps.iter().filter(|step| !step.requires.iter().any(|id| expired.contains(id)));
+            for (index, step) in current.enumerate() {
                 let after = times(self.request.spacing, changed + index as u64);
                 match step.change.clone() {
                     Change::Requeue(message) => requeued.push(outboxd_store::Requeue { after, ..message }),

@@ -39,6 +39,8 @@ pub(super) struct Step {
     pub change: Change,
     seq: i64,
     is_expired: bool,
+    /// The step is skipped if one of these has expired or was cancelled by the time that it is written.
+    pub requires: Vec<MessageId>,
 }
 
 #[derive(Clone, Debug)]
@@ -48,6 +50,11 @@ pub(super) enum Change {
 }
 
 impl Step {
+    fn new(change: Change, message: &Candidate) -> Step {
+        let requires = [message.id].into_iter().chain(message.delivered_original()).collect();
+        Step { change, seq: message.seq, is_expired: message.is_expired, requires }
+    }
+
     fn id(&self) -> MessageId {
         match &self.change {
             Change::Requeue(message) => message.id,
@@ -242,8 +249,7 @@ impl Replay {
                     found.first_copy = Some(found.first_copy.map_or(first, |least| least.min(first)));
                     found.topics.insert(message.topic.clone());
                     let place = (message.id, copy.topic.clone());
-                    let step = Step { change: Change::Copy(copy), seq: message.seq, is_expired: message.is_expired };
-                    found.wanted.insert(place, step);
+                    found.wanted.insert(place, Step::new(Change::Copy(copy), message));
                 }
             }
             None => {
@@ -302,13 +308,16 @@ impl Replay {
             found.repeated_topics.extend((message.state == State::Delivered).then(|| message.topic.clone()));
             let (id, state, frees_dedup_key) = (message.id, message.state, message.original().is_some());
             let change = Change::Requeue(Requeue { id, state, frees_dedup_key, after: Duration::ZERO });
-            self.add(Step { change, seq: message.seq, is_expired: message.is_expired }, found);
+            self.add(Step::new(change, message), found);
         }
     }
 
-    fn add(&self, step: Step, found: &mut Found) {
+    fn add(&self, mut step: Step, found: &mut Found) {
         let includes_expired =
             self.request.include_expired || self.has_ids() || self.query.search.reasons.contains(&Reason::Expired);
+        if includes_expired {
+            step.requires.clear();
+        }
         if step.is_expired && !includes_expired {
             found.expired.insert(step.id());
         } else {

@@ -4,6 +4,7 @@
 //! whole batch is recorded for all, except for those that it would dead-letter.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -21,6 +22,9 @@ use crate::runtime::call::Report;
 use crate::runtime::verdict::interrupted;
 use crate::runtime::{Evidence, Sandbox};
 
+/// A call that starts later than this after its batch was opened leaves out the messages that were cancelled meanwhile.
+const UNCHECKED_WAIT_MAX: Duration = Duration::from_millis(200);
+
 /// A message in a batch, whose attempt waits for the response.
 pub(super) struct Member {
     pub(super) claim: Arc<Claim>,
@@ -32,16 +36,29 @@ pub(super) struct Member {
 }
 
 /// Responds to every member.
-pub(super) async fn deliver(sandbox: &Arc<Sandbox>, version: &Version, mut members: Vec<Member>) {
+pub(super) async fn deliver(sandbox: &Arc<Sandbox>, version: &Version, mut members: Vec<Member>, opened: Instant) {
     // The same messages then always make the same call, with the same idempotency key.
     members.sort_unstable_by_key(|member| member.claim.message.id);
     let bisection = Bisection::new(members);
     let mut delivery =
         Delivery { sandbox, version, bisection, isolated: vec![], has_succeeded: false, has_split: false };
-    while let Some(part) = delivery.bisection.next_part() {
+    while let Some(mut part) = delivery.bisection.next_part() {
+        if opened.elapsed() > UNCHECKED_WAIT_MAX {
+            release_cancelled(&mut part).await;
+        }
         delivery.call(part).await;
     }
     delivery.finish();
+}
+
+/// The members all belong to one outbox.
+async fn release_cancelled(members: &mut Vec<Member>) {
+    let Some(outbox) = members.first().and_then(|member| member.control.checkpoints.clone()) else { return };
+    let cancelled = outbox.cancelled(members.iter().map(|member| member.claim.message.id).collect()).await;
+    for member in members.extract_if(.., |member| cancelled.contains(&member.claim.message.id)) {
+        let error = "it was cancelled while its batch waited".into();
+        member.respond(Called::without_call(Outcome::Fault { reason: Reason::Interrupted, error, blame: Blame::Host }));
+    }
 }
 
 struct Delivery<'a> {

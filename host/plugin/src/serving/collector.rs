@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use outboxd_base::handler::CallControl;
 use outboxd_core::failure::{Past, retry_slots};
@@ -18,9 +18,6 @@ use super::batch_delivery::{Member, deliver};
 use super::called::Called;
 use super::version::Version;
 use crate::runtime::Sandbox;
-
-/// A batch that has waited longer than this first drops the messages that were cancelled meanwhile.
-const UNCHECKED_WAIT_MAX: Duration = Duration::from_millis(200);
 
 /// What the messages of a batch have in common. Retries stay apart, since they may be what makes a call fail or hang.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -123,28 +120,15 @@ impl Collector {
             own = self.first_call.acquire() => own,
             shared = self.sandbox.further_batch_calls.acquire() => shared,
         };
-        let mut members = {
+        let members = {
             let mut open = self.open.lock();
             if open.get(&kind).is_some_and(|open| Arc::ptr_eq(open, &batch)) {
                 open.remove(&kind);
             }
             std::mem::take(&mut batch.members.lock().0)
         };
-        if opened.elapsed() > UNCHECKED_WAIT_MAX {
-            release_cancelled(&mut members).await;
-        }
         if !members.is_empty() {
-            deliver(&self.sandbox, &self.version, members).await;
+            deliver(&self.sandbox, &self.version, members, opened).await;
         }
-    }
-}
-
-/// The members all belong to one outbox.
-async fn release_cancelled(members: &mut Vec<Member>) {
-    let Some(outbox) = members.first().and_then(|member| member.control.checkpoints.clone()) else { return };
-    let cancelled = outbox.cancelled(members.iter().map(|member| member.claim.message.id).collect()).await;
-    for member in members.extract_if(.., |member| cancelled.contains(&member.claim.message.id)) {
-        let error = "it was cancelled while its batch waited".into();
-        member.respond(Called::without_call(Outcome::Fault { reason: Reason::Interrupted, error, blame: Blame::Host }));
     }
 }

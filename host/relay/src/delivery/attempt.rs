@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_base::endpoints::Endpoints;
-use outboxd_base::handler::{CallControl, Handled, Handlers, Route};
+use outboxd_base::handler::{CallControl, Checkpoints as _, Handled, Handlers, Route};
 use outboxd_core::failure::{Conclusion, Contacts, Ended, Outage, Outages, Past};
 use outboxd_core::{
     AttemptRecord, Blame, Claim, Held, Jitter, Order, Outcome, Reason, RetryPolicy, Settlement, Transition, admit,
@@ -172,7 +172,7 @@ impl Attempts {
         let can_fill_batch = route.batch.is_some() && leased.suspect_permit.is_none();
         let call = CallControl {
             stop: lease.stop.clone(),
-            checkpoints: Some(checkpoints),
+            checkpoints: Some(checkpoints.clone()),
             outbox: self.outbox.clone(),
             endpoints: Some(self.endpoints.clone()),
             recipient: None,
@@ -180,8 +180,16 @@ impl Attempts {
         };
         let (handled, contacts) = route.handler.attempt(claim, past, call).await;
         let took = started.elapsed();
+        let may_die = match handled.outcome {
+            Outcome::Success => false,
+            Outcome::Cancel { .. } => true,
+            _ => route.policy.is_final(claim.attempt),
+        };
+        let is_cancelled = may_die
+            && !self.handlers.dead_letter_topics(&claim.message.topic).is_empty()
+            && !checkpoints.cancelled(vec![claim.message.id]).await.is_empty();
         let called = Some((route.plugin, contacts));
-        Attempted { handled, called, took, policy: route.policy, spacing: route.spacing, room: None }
+        Attempted { handled, called, took, policy: route.policy, spacing: route.spacing, room: None, is_cancelled }
     }
 
     /// Decides the message's transition and submits it for writing. Submits nothing if the lease was lost.
@@ -194,7 +202,7 @@ impl Attempts {
     ) {
         let Leased { claim, past, requested_at, lease, suspect_permit, _running, .. } = leased;
         let FinalLease::Trusted { until, lease_id, attempt } = lease.stop_renewing() else { return };
-        let Attempted { handled, called, took, policy, spacing, room } = attempted;
+        let Attempted { handled, called, took, policy, spacing, room, is_cancelled } = attempted;
         let ended = Ended {
             claim: &claim,
             past: &past,
@@ -218,7 +226,9 @@ impl Attempts {
                 self.recovery.iter().for_each(|recovery| recovery.add(&claim.message.topic, &wait));
                 Some(Note::Wait(wait))
             }
-            (None, Transition::Dead { .. }) => dead_letter_events(&dead_letter_topics(), &claim.message, &transition),
+            (None, Transition::Dead { .. }) if !is_cancelled => {
+                dead_letter_events(&dead_letter_topics(), &claim.message, &transition)
+            }
             (None, _) => None,
         };
         let record = AttemptRecord {
@@ -291,6 +301,8 @@ struct Attempted {
     spacing: Duration,
     /// The buffer space reserved for its follow-ups, if it has any.
     room: Option<OwnedSemaphorePermit>,
+    /// A producer has cancelled it, so it gets no dead-letter event. Only looked up if it would get one.
+    is_cancelled: bool,
 }
 
 impl Attempted {
@@ -303,6 +315,7 @@ impl Attempted {
             policy,
             spacing: Duration::ZERO,
             room: None,
+            is_cancelled: false,
         }
     }
 }

@@ -89,6 +89,7 @@ pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<(
         played.map_err(|why| super::refused(file, &format!("test case {name}: {why}")))?;
     }
     let manifest = &one.manifest;
+    manifest.schedules.iter().filter_map(|schedule| schedule.timetable.warning()).for_each(|text| output::note(&text));
     let tcp: Vec<String> = manifest.grants.tcp.iter().map(ToString::to_string).collect();
     let checked = Checked {
         file: file.display().to_string(),

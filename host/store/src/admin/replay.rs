@@ -36,6 +36,7 @@ pub struct ReplayFacts {
     pub seq: i64,
     /// As a handler gets them.
     pub headers: Vec<(String, String)>,
+    /// Also true if it was cancelled or replaced.
     pub is_expired: bool,
 }
 

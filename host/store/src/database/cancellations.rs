@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
-use outboxd_core::{Ancestors, MessageId};
+use outboxd_core::{Ancestors, Lineage, MessageId};
 use serde_json::json;
 
 use super::{Database, Reader, query};
 use crate::StoreError;
-use crate::cancellations::{Cancellation, Cancellations, Descendant, Fate, Kind, Step};
+use crate::cancellations::{Cancellation, Cancellations, Descendant, Fate, Kind, Spared, Step};
 use crate::row::headers;
 use crate::text::Text;
 
@@ -43,11 +43,21 @@ impl<D: Database> Cancellations for D {
         let search = query!(self.sql().descendants, topics(of), ids, keys, dead_since_ms.map(|ms| ms.max(0)));
         let parse = |(topic, id, is_dead, stored): (Text, Text, bool, Text)| {
             let stored = headers(&stored.0);
-            let header = |name: &str| stored.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
-            let ancestors = Ancestors::decode(&topic.0, None, header);
+            let ancestors = Ancestors::decode(&topic.0, None, |name| header(&stored, name));
             Some(Descendant { id: MessageId(id.0.parse().ok()?), is_dead, ancestors, topic: topic.0 })
         };
         Ok(self.rows_for(Reader::Maintenance, search).await?.into_iter().filter_map(parse).collect())
+    }
+
+    async fn spared(&self, like: &[Cancellation]) -> Result<Vec<Spared>, StoreError> {
+        let parse = |(topic, id, key, stored): (Text, Text, Option<Text>, Text)| {
+            let (key, stored) = (key.map(|key| key.0), headers(&stored.0));
+            let original = Lineage::decode(&topic.0, key.as_deref(), |name| header(&stored, name)).original()?;
+            let original_key = original.key.map(str::to_owned);
+            Some(Spared { id: MessageId(id.0.parse().ok()?), topic: topic.0, key, original_key })
+        };
+        let rows = self.rows_for(Reader::Maintenance, query!(self.sql().spared, topics(like))).await?;
+        Ok(rows.into_iter().filter_map(parse).collect())
     }
 
     async fn perform(&self, step: Step, cancellations: &[Cancellation]) -> Result<u64, StoreError> {
@@ -83,4 +93,8 @@ pub(crate) async fn cancelled(database: &impl Database, ids: &[MessageId]) -> Re
 
 fn topics(cancellations: &[Cancellation]) -> Vec<String> {
     Vec::from_iter(BTreeSet::from_iter(cancellations.iter().map(|one| one.topic.clone())))
+}
+
+fn header<'a>(headers: &'a [(String, String)], name: &str) -> Option<&'a str> {
+    headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
 }

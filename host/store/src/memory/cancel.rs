@@ -7,7 +7,7 @@ use outboxd_core::{Ancestors, Lineage, MessageId, State};
 
 use super::{MemoryMessage, MemoryStore, Row, Table};
 use crate::StoreError;
-use crate::cancellations::{Cancellation, Cancellations, Descendant, Fate, Kind, Step};
+use crate::cancellations::{Cancellation, Cancellations, Descendant, Fate, Kind, Spared, Step};
 use crate::row::milliseconds;
 
 /// The messages that a cancel found.
@@ -227,6 +227,19 @@ impl Cancellations for MemoryStore {
             ancestors: row.ancestors(),
         };
         Ok(self.table().rows.iter().filter(|(_, row)| row.state != State::Delivered).map(descendant).collect())
+    }
+
+    async fn spared(&self, like: &[Cancellation]) -> Result<Vec<Spared>, StoreError> {
+        let table = self.table();
+        let waits =
+            |id| table.cancellations.contains_key(&(id, Kind::Spared)) && table.progress(Some(id)) == Progress::New;
+        let waiting =
+            table.unfinished().filter(|(id, row)| waits(*id) && like.iter().any(|one| one.topic == row.topic));
+        let spared = |(id, row): (MessageId, &Row)| {
+            let original_key = row.lineage().original()?.key.map(str::to_owned);
+            Some(Spared { id, topic: row.topic.clone(), key: row.key.clone(), original_key })
+        };
+        Ok(waiting.filter_map(spared).collect())
     }
 
     async fn perform(&self, step: Step, cancellations: &[Cancellation]) -> Result<u64, StoreError> {

@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use outboxd_core::{MessageId, State};
 
 use super::{MemoryMessage, MemoryStore};
+use crate::cancellations::Kind;
 use crate::row::milliseconds;
 use crate::{NewCopy, OutboxReplay, ReplayFacts, Requeue, StoreError};
 
@@ -13,7 +14,9 @@ impl OutboxReplay for MemoryStore {
         let table = self.table();
         let facts = |id: &MessageId| {
             let row = table.rows.get(id)?;
-            let is_expired = row.expires_at.is_some_and(|at| at <= table.now());
+            let has_record = |kind| table.cancellations.contains_key(&(*id, kind));
+            let is_expired = row.expires_at.is_some_and(|at| at <= table.now())
+                || [Kind::Started, Kind::Spared, Kind::Copied].into_iter().any(has_record);
             Some(ReplayFacts { id: *id, seq: row.seq as i64, headers: Vec::from_iter(row.headers.clone()), is_expired })
         };
         Ok(ids.iter().filter_map(facts).collect())

@@ -1,4 +1,13 @@
--- What a replay needs beyond a listing: $1 ids.
-select m.id::text, m.seq, coalesce(m.headers::text, '{}') as headers, (m.expires_at <= now()) is true as is_expired
+-- What a replay needs beyond a listing: $1 ids. A cancelled message counts as expired, also before a relay has recorded that.
+select
+    m.id::text,
+    m.seq,
+    coalesce(m.headers::text, '{}') as headers,
+    (m.expires_at <= now()) is true or (
+        select true
+        from {control} as c
+        where c.topic = m.topic and c.key = any (array[m.id::text, m.id || ' spared', m.id || ' copied'])
+        limit 1
+    ) is true as is_expired
 from {table} as m
 where m.id = any ($1::uuid[])

@@ -1,4 +1,10 @@
--- What a replay needs beyond a listing: ?1 ids as JSON.
-select m.id, m.rowid as seq, m.headers, (m.expires_at <= round(unixepoch('now', 'subsec') * 1000)) is true as is_expired
+-- What a replay needs beyond a listing: ?1 ids as JSON. A cancelled message counts as expired, also before a relay has recorded that.
+select
+    m.id,
+    m.rowid as seq,
+    m.headers,
+    (m.expires_at <= {now}) is true
+        or exists (select 1 from {control} as c where c.topic = m.topic and c.key in (m.id, m.id || ' spared', m.id || ' copied'))
+        as is_expired
 from {table} as m
 where m.id in (select value from json_each(?1))

@@ -1,0 +1,8 @@
+-- The messages of the topics ?1 that are spared and wait for their attempt.
+select c.topic, m.id, m.key, m.headers
+from {control} as c
+cross join {table} as m on m.id = substr(c.key, 1, 36)
+where c.topic in (select value from json_each(?1))
+    and c.key like '% spared'
+    and m.attempts = 0
+    and +m.state in ('pending', 'held')

@@ -336,10 +336,12 @@ impl World {
             let open = rows.iter().filter(|row| !self.is_for_broken_plugin(row) && row.summary.topic != "ticks");
             let (dead, waiting): (Vec<_>, Vec<_>) =
                 open.filter(|row| row.summary.state != "delivered").partition(|row| row.summary.state == "dead");
-            let has_failed = |row: &&MessageDetail| !is_poison(row) && row.summary.expires_at_ms.is_none();
-            let must_redrive = dead.iter().any(has_failed);
+            // Only a redrive by ID includes those whose expiry has passed since.
+            let failed = dead.iter().filter(|row| !is_poison(row) && row.summary.reason.as_deref() != Some("expired"));
+            let redrive = Vec::from_iter(["redrive"].into_iter().chain(failed.map(|row| &*row.summary.id)));
+            let must_redrive = redrive.len() > 1;
             if must_redrive {
-                self.resend(false, &["redrive", "--all"]);
+                self.resend(false, &redrive);
             }
             // The broken plugin's copies never get the attempt that they were spared for.
             let key = if self.stage.database.starts_with("mysql") { "`key`" } else { "key" };

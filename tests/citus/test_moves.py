@@ -1,6 +1,7 @@
 """Each safeguard against a moving shard, with the timing under the test's control."""
 
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -63,6 +64,33 @@ class Moves(Shop):
 
         self.wait_until_delivered()
         self.assertEqual(self.receiver.bodies("/orders"), [*MODES])
+        self.assertEqual(self.count("attempts = 1"), 2)
+
+    def test_a_slow_call_does_not_hold_up_its_shard_after_a_move(self) -> None:
+        arrived, may_respond = threading.Event(), threading.Event()
+
+        def respond_to_orders_late(request: Request) -> int:
+            if request.path == "/orders":
+                arrived.set()
+                may_respond.wait(120)
+            return 200
+
+        self.receiver.respond = respond_to_orders_late
+        self.configure(interval="1s")
+        self.webhook("orders", "limits.deadline = '3m'")
+        self.webhook("mail", "")
+        self.publish(1, "orders", "slow")
+        self.start_relay()
+        self.assertTrue(arrived.wait(60))
+
+        cluster.move(self.outbox, self.shard, "block_writes")
+        # Discovery notices the move meanwhile.
+        time.sleep(3)
+        self.publish(1, "mail", "quick")
+        wait_until("the other message has arrived", lambda: self.receiver.bodies("/mail") == ["quick"])
+        may_respond.set()
+
+        self.wait_until_delivered()
         self.assertEqual(self.count("attempts = 1"), 2)
 
     def test_a_move_waits_for_a_transaction_and_the_next_one_learns_of_it(self) -> None:

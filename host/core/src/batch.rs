@@ -1,4 +1,8 @@
 //! The limits of a batch, and the search for the message that makes one fail.
+//!
+//! A failed batch is halved within the same attempt, because releasing it would only regroup the bad message with
+//! others. The search gives up after three costly failures in a row, since an outage would otherwise cost two timeouts
+//! per message.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -3,6 +3,10 @@
 //! The `payload` column holds only JSON, so a binary payload is stored as the JSON string `"base64:AAEC"`, and
 //! [`CONTENT_TYPE_HEADER`] marks the message. SQLite has no base64 function, so plain SQL writes `"hex:000102"`. Whatever
 //! copies, replaces or redrives a row therefore needs no knowledge of binary payloads.
+//!
+//! That takes a third more space than a column of its own, but needs no `ALTER` and no change to the plugin interface.
+//! Older relays would deliver the string, so every way to publish one first checks that the features of schema 6 are
+//! enabled.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,7 @@
 //! Decides when a customer endpoint is disabled, and how many of a plugin's slots failing endpoints may hold.
+//!
+//! That share is enforced after the claim, so claims stay as they are. A copy beyond it is released with a delay and
+//! keeps its key's slot, which bounds the wasted claims.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

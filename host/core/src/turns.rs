@@ -4,6 +4,9 @@
 //! An ordered key has one slot, held by the head of its queue until that message is finished. A message that waits for
 //! a retry keeps it, and so does a blocking dead letter. A limited key has `per_key` slots, and each is freed when an
 //! attempt ends.
+//!
+//! In `<table>_keys`, an ordered key stores its head in `head`, with `turns` empty. A limited key stores its slots in
+//! `turns`, and `head` marks that none is free. Released relays read and write the same format.
 
 use crate::failure::{Pick, retry_slots};
 use crate::{KEY_FAILURES_MAX, Order, State};

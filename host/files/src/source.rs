@@ -2,6 +2,8 @@
 //!
 //! This is a search of the text, not a parser: it must work on a file with syntax errors, on a file that `[trust]` does
 //! not allow to run, and in commands that have no sandbox. If it is fooled by a comment, the engine has the last word.
+//!
+//! A file that was once a plugin stays one until it is deleted, so that a half-saved file does not unload it.
 
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;

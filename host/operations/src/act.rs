@@ -1,5 +1,7 @@
 //! Actions on messages. A count, a dry run and the action itself all start from [`Plan::select`], and the action changes
 //! only the IDs that it returned.
+//!
+//! A confirmation carries the IDs instead of a time, because a message can commit late with an older ID.
 
 use std::collections::HashSet;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! Gathers everything that is known about one message: its redrives, its checkpoint, and the messages it is linked to.
+//!
+//! No index leads from a message to its copies or follow-ups. Their IDs begin with the time of its delivery, so this
+//! scans a short range of the primary key.
 
 use std::ops::RangeInclusive;
 

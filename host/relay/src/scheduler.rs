@@ -2,6 +2,10 @@
 //!
 //! There is no leader. Every relay computes the same ticks from the database's clock, and the store accepts each only
 //! once.
+//!
+//! It does so by advancing the schedule's row in the same transaction. A dedup key would not do, since it ends with its
+//! message. The row also records since when its timetable applies, so that a changed expression does not look like a
+//! missed tick.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

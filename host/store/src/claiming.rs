@@ -1,4 +1,6 @@
 //! The claim algorithm that all databases share. It assigns per-key slots first if too few messages can start.
+//!
+//! One claim in 16 does so even when the relay is busy, so new keys do not starve.
 
 use std::collections::HashMap;
 use std::sync::Arc;

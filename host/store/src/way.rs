@@ -1,4 +1,7 @@
 //! Decides which idle connections to a database are still worth using, and when they are replaced.
+//!
+//! An error on one connection closes all idle ones, since each would otherwise need a timeout of its own. Connections
+//! expire together, and only once a new one is open, so a DNS outage does not stop delivery.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

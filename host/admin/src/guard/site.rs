@@ -3,6 +3,9 @@
 //! A browser sends Basic credentials on its own, and needs none on loopback, so a page of another site could act as the
 //! operator. The checks use headers that no page can set: Host, Origin and Sec-Fetch-Site. `X-Forwarded-*` is ignored,
 //! because a page that uses DNS rebinding can set it.
+//!
+//! A proxy may replace Host. Browsers omit Sec-Fetch-Site over plain HTTP; there, a form proves its origin with a CSRF
+//! token derived from the login.
 
 use std::net::IpAddr;
 

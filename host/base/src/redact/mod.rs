@@ -4,6 +4,9 @@
 //! already redacted. A credential is recognized in two ways: by its value ([`Values`]), or by its position, such as the
 //! password of a URL (`patterns.rs`). Both are also searched in the text with its escapes decoded (`escapes.rs`),
 //! because a target that echoes a request usually encodes it.
+//!
+//! The configured secrets are a process-wide set, because the log is. Test cases compare with the unredacted error, so
+//! better redaction never fails a deployment.
 
 mod configured;
 mod escapes;

@@ -1,4 +1,7 @@
 //! Turns the rows of a discovery query into outboxes, and compares two lists. It does no I/O.
+//!
+//! Whoever can add a tenant controls a discovered name. It therefore fills only a URL's path or a table's name, and is
+//! checked against a list of characters instead of being escaped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -13,6 +13,14 @@
 //! ```
 //!
 //! `guard/credentials.rs` decides which credential a request gets, and `http/authenticate.rs` applies it.
+//!
+//! A fetch runs in a task of its own, because the call that started it may end first. Refreshes start on demand, so an
+//! idle relay fetches nothing. Token requests use our own connector and signer, since the libraries for this bring a
+//! second HTTP client that would need its own proxy and TLS settings.
+//!
+//! Without a token, the host releases the message however the guest fails, since an SDK may turn any error into a
+//! cancel. The reason is `denied`, because older relays know no newer one. Fetched tokens join only the calling
+//! instance's redactor: the process-wide one never forgets a value.
 
 mod aws_roles;
 mod cache;

@@ -1,4 +1,7 @@
 //! Keeps connections open between requests.
+//!
+//! hyper-util's pool runs a task per connection, so a request would cross between tasks half a dozen times. Here it
+//! stays in the call's task.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};

@@ -3,6 +3,9 @@
 //! A target, a load balancer or a NAT gateway can drop an idle connection without telling us. The target may also have
 //! crashed after it processed the request, and the two cases look the same. So only requests that are safe to repeat
 //! are resent, and the others avoid connections that have been idle.
+//!
+//! The resend happens below hyper: `progress.rs` keeps a copy of the written bytes, and `stream.rs` continues on a new
+//! socket.
 
 use std::time::Duration;
 

@@ -3,6 +3,8 @@
 //! A message that one plugin handled becomes pending again under its ID. One that was fanned out never does, because every
 //! subscriber would get it again. Its replay names a [`Recipient`] instead, whose copy becomes pending again, or is made if
 //! there is none.
+//!
+//! A copy that is made gets an ID derived from its original's, so concurrent replays insert it once.
 
 mod candidate;
 mod recipient;

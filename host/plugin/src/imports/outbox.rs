@@ -1,4 +1,6 @@
 //! The interface `outbox`: follow-up messages, which are published together with a message's success.
+//!
+//! `publish` returns no error. The host ends the call instead, because a handler could ignore an error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

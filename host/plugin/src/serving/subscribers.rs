@@ -1,4 +1,7 @@
 //! Fan-out. The host itself handles a topic that has subscribers, by publishing one copy for each.
+//!
+//! Subscribers are counted from the folder's manifests, not from what has loaded, because a message is copied only
+//! once. A subscriber sees the original topic, so an owner's code works unchanged.
 
 use std::sync::Arc;
 

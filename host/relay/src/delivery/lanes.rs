@@ -1,5 +1,8 @@
 //! Decides how many messages to claim from each topic. Free concurrency is divided among plugins, and each plugin's
 //! share among its due topics. An outbox that shares the plugins with others takes only its part.
+//!
+//! Each idle plugin has one slot reserved, so one plugin's hung calls cannot starve another. Lanes name topics, never
+//! patterns, because `due_topics.sql` skips from topic to topic in the index.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,6 +2,9 @@
 //!
 //! A lease's duration is counted from when it was requested, on this host's monotonic clock, minus a margin. The
 //! database granted it after that moment, so it cannot expire there first.
+//!
+//! If the database's clock jumps, a relay can claim a message whose call it is still running. The call then continues
+//! under the new lease, because a second call would send a duplicate.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};

@@ -1,4 +1,7 @@
 //! Measures a plugin's throughput to size its prefetch: it may queue as many messages as it finishes in 50 ms.
+//!
+//! Claims and settles then handle hundreds of messages, and calls continue during a claim. A prefetched message is
+//! released without using an attempt if it waits more than a second for a slot, or the relay stops.
 
 use std::time::Duration;
 

@@ -2,6 +2,9 @@
 //!
 //! A claim takes the oldest messages up to the retries' share, which is usually all that it needs. If more are due, it
 //! then takes only first attempts, and finally any others for the slots that are still spare.
+//!
+//! No index leads to first attempts, because every producer would pay for it. The bounded rate of waking keeps due
+//! retries few.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! How the outboxes of one relay share one plugin: whose queued message runs next, and who may claim next.
+//!
+//! Outboxes that get no slot wait in line, and only the next one is woken. One that runs a statement keeps its place
+//! but can be passed. Backlogs prefetch in turns, since small shares for all would make every claim and settle small.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,4 +1,8 @@
 //! The questions of an operator who looks for a fault, and the two small tables that answer some of them.
+//!
+//! The outbox has no index for searches, because every producer would pay for it. A search reads a bounded number of
+//! rows and reports where it stopped. Charts come from `<table>_tallies`, since delivered messages may be deleted at
+//! once.
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};

@@ -1,6 +1,11 @@
 //! Customers' webhook endpoints, which are rows that applications write in their own transactions.
 //!
 //! Only [`EndpointTarget`] carries secrets, and only an attempt loads it.
+//!
+//! Applications change the rows through routines, and operators through the store's own statements, because a relay's
+//! MySQL account can't call procedures. `tests/store/endpoints/` compares the two. `unique (tenant, slot)` enforces a
+//! tenant's limit at every isolation level without a lock. A relay's writes carry the row's `revision`, so a late 410
+//! from an old URL disables nothing.
 
 pub(crate) mod rows;
 

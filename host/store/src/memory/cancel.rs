@@ -1,4 +1,7 @@
 //! Cancel and replace in the memory store. This is the reference for the databases' functions, procedures and triggers.
+//!
+//! A replace locks its row in `<table>_replacements`, publishes, and cancels its predecessor by ID. So the outbox table
+//! needs no new column or index, and MySQL takes no gap locks.
 
 use std::time::Duration;
 

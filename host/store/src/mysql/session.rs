@@ -1,4 +1,8 @@
 //! Sends statements, as many as possible in one round trip.
+//!
+//! Prepared statements cannot share one, so `literal.rs` writes the values into the SQL. Each transaction sets
+//! `wait_timeout` below the lease, so that the server frees the rows of a relay that freezes during a claim.
+//! `read_only` does not stop an administrator, so each write and poll checks it in the same packet.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! PostgreSQL 15 and later.
+//!
+//! A connection plans each statement once, because planning takes longer than a small claim. The table may be empty at
+//! that moment, so each statement is written to allow only one plan. `tests/store/planner_keys.rs` fills the table
+//! after the plans are made.
 
 mod admin;
 mod adopt;

@@ -3,6 +3,12 @@
 //! Outboxes with the same URL share a database's connections (`pool.rs`), its poll (`poll.rs`) and its listener.
 //! Databases with the same host and port share a budget (`budget.rs`, `admission.rs`), but can hang one by one
 //! (`pool/check.rs`).
+//!
+//! A connection changes its purpose with `set`, because a database may have only one. Statements name their schema, so
+//! no `search_path` is involved, and the driver's cache of 100 statements bounds the plans of many schemas.
+//!
+//! A table's identity includes the server's start time, not its system identifier, which copies of a server share.
+//! Missing a duplicate is harmless, like running two relays, while a false one would leave an outbox unserved.
 
 pub(crate) mod admission;
 pub(crate) mod budget;

@@ -3,6 +3,9 @@
 //!
 //! The producer outlives timeouts and outages. A write that timed out may still reach Kafka, after newer records of its
 //! key. Kafka rejects it then, but only if those came from the same producer ID.
+//!
+//! librdkafka brings C and a second TLS library, but the pure Rust clients are young or produce duplicates. Only a
+//! short-lived client may create topics, or metadata refreshes would recreate deleted ones.
 
 mod config;
 mod errors;

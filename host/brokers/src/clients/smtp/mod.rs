@@ -1,6 +1,9 @@
 //! Email over SMTP. Servers do not detect duplicates, so a send has two phases. Until `DATA` is accepted, nothing has
 //! been sent and any failure is safe to repeat. That phase gets half of the time limit, so the content is never sent
 //! with too little time left for its confirmation.
+//!
+//! lettre encodes the MIME, but the dialogue is ours: lettre's client keeps bytes that arrived before STARTTLS, and
+//! would read them as the server's replies.
 
 pub(crate) mod fuzzing;
 mod handshake;

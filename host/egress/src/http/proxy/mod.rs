@@ -1,4 +1,7 @@
 //! The operator's outbound proxy, and the decision which connections go through it. Pure.
+//!
+//! Every connection through it is a `CONNECT` tunnel, also for plain HTTP. The pool, resends and receipts then work
+//! unchanged, and a plugin can never mistake the proxy's error page for the target's response.
 
 mod exception;
 mod rejections;

@@ -3,6 +3,9 @@
 //! Citus cannot plan a claim through the coordinator, so each shard is an outbox of its own, on its worker. `discovery.rs`
 //! finds the shards, `statements.rs` points PostgreSQL's statements at one, and `guard.rs` keeps them off the stale copy
 //! that a move leaves behind.
+//!
+//! `seq` is not a sequence here, since each node has its own range. It is the time, raised above the key's unfinished
+//! messages. Claims commit synchronously, because a move by logical replication waits only for the WAL that is written.
 
 mod discovery;
 pub(super) mod doctor;

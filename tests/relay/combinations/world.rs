@@ -330,23 +330,25 @@ impl World {
         drop(targets);
         std::mem::take(&mut self.paused).iter().for_each(|topic| drop(self.stage.outboxd(&["resume", topic]).ok()));
         let has_ended = wait_for(PATIENCE, || {
-            let rows = self.rows();
-            let is_poison =
-                |row: &MessageDetail| row.payload.as_ref().is_some_and(|payload| payload.contains("\"poison\":true"));
-            let open = rows.iter().filter(|row| !self.is_for_broken_plugin(row) && row.summary.topic != "ticks");
-            let (dead, waiting): (Vec<_>, Vec<_>) =
-                open.filter(|row| row.summary.state != "delivered").partition(|row| row.summary.state == "dead");
-            // Only a redrive by ID includes those whose expiry has passed since.
-            let failed = dead.iter().filter(|row| !is_poison(row) && row.summary.reason.as_deref() != Some("expired"));
-            let redrive = Vec::from_iter(["redrive"].into_iter().chain(failed.map(|row| &*row.summary.id)));
-            let must_redrive = redrive.len() > 1;
-            if must_redrive {
-                self.resend(false, &redrive);
+            // Only a redrive by ID includes those whose expiry has passed since. It fails if one is cancelled meanwhile.
+            let failed = self.rows().into_iter().filter(|row| {
+                let is_poison = row.payload.as_ref().is_some_and(|payload| payload.contains("\"poison\":true"));
+                row.summary.state == "dead" && !is_poison && row.summary.reason.as_deref() != Some("expired")
+            });
+            let failed = Vec::from_iter(failed.map(|row| row.summary.id));
+            if !failed.is_empty() {
+                self.resends.push((Instant::now(), false));
+                self.stage.outboxd(&Vec::from_iter(["redrive"].into_iter().chain(failed.iter().map(String::as_str))));
             }
+            let waiting = format!(
+                "select count(*) from outbox where topic not in ('ticks', 'shop/{}') and state <> 'delivered'
+                    and (state <> 'dead' or (reason <> 'expired' and cast(payload as char(100)) not like '%true%'))",
+                self.setup.topic
+            );
             // The broken plugin's copies never get the attempt that they were spared for.
             let key = if self.stage.database.starts_with("mysql") { "`key`" } else { "key" };
             let records = format!("select count(*) from outbox_control where {key} not like '% spared'");
-            waiting.is_empty() && !must_redrive && sql::number(&self.stage.database, &records) == 0
+            [records, waiting].iter().all(|count| sql::number(&self.stage.database, count) == 0)
         });
         if has_ended { Ok(()) } else { Err("guarantee 5: messages or cancellations are left".into()) }
     }

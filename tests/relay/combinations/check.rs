@@ -75,13 +75,14 @@ fn withdrawal(world: &World, event: &Event, got: &[&Arrival]) -> Option<&'static
         let next_resend =
             world.resends.iter().map(|(at, _)| *at).find(|at| *at > withdrawal.at && !withdrawal.is_replace);
         let later = got.iter().filter(|one| one.at > withdrawal.at && next_resend.is_none_or(|resend| one.at < resend));
-        let has_attempt_left = withdrawal.had_call_in_flight || (withdrawal.is_replace && event.has_max_wait);
-        // A frozen relay sends its request late, and a failed batch is split within its attempt.
-        let may_repeat =
-            world.setup.is_disturbed || world.setup.plugins.iter().any(|plugin| plugin.handler == Handler::Batches);
-        later.count()
-            > usize::from(has_attempt_left)
-                + usize::from(may_repeat && (has_attempt_left || world.setup.is_disturbed)) * 2
+        let (is_in_flight, is_spared) = (withdrawal.had_call_in_flight, withdrawal.is_replace && event.has_max_wait);
+        let requests_max = match world.setup.plugins.iter().any(|plugin| plugin.handler == Handler::Batches) {
+            // A failed batch of three is split within its attempt, which is refunded if the search gives up.
+            true => 3 * (usize::from(is_in_flight) + usize::from(is_spared)),
+            false => usize::from(is_in_flight || is_spared),
+        };
+        // A frozen relay sends its request late.
+        later.count() > requests_max + 2 * usize::from(world.setup.is_disturbed)
     });
     is_violated.then_some("guarantee 8: it was attempted after its cancellation")
 }

@@ -7,6 +7,7 @@ set jit = off
 as $outboxd_body$
 #variable_conflict use_column
 declare
+    is_own boolean := {require_own}({cancel_literal});
     old_topic alias for $1;
     old_key alias for $2;
     topics text[];
@@ -84,6 +85,7 @@ set jit = off
 as $outboxd_body$
 #variable_conflict use_column
 declare
+    is_own boolean := {require_own}({cancel_id_literal});
     old_id alias for $1;
     old_topic text;
     old_state text;
@@ -131,6 +133,7 @@ language plpgsql volatile
 as $outboxd_body$
 #variable_conflict use_column
 declare
+    is_own boolean := {require_own}({replace_literal});
     new_topic alias for $1;
     new_replace_key alias for $2;
     new_payload alias for $3;

@@ -5,7 +5,8 @@ security definer
 set search_path = pg_catalog, pg_temp
 as $outboxd_body$
 begin
-    if not exists (select from {versions} where works_with >= 7) then
+    -- An outbox whose tables were emptied has no older relays.
+    if (select max(works_with) from {versions}) < 7 then
         raise exception 'endpoints are not enabled: stop all older relays, then run "outboxd migrate --enable-features"'
             using errcode = 'object_not_in_prerequisite_state';
     end if;
@@ -95,6 +96,7 @@ language plpgsql volatile
 as $outboxd_body$
 #variable_conflict use_column
 declare
+    is_own boolean := {require_own}({endpoint_add_literal});
     new_tenant alias for $1;
     new_url alias for $2;
     new_topics alias for $3;
@@ -135,6 +137,8 @@ create or replace function {endpoint_update}(
 ) returns void
 language plpgsql volatile
 as $outboxd_body$
+declare
+    is_own boolean := {require_own}({endpoint_update_literal});
 begin
     perform {endpoint_lock}($1, $2);
     perform {endpoint_check}($3, $4, $5, null);
@@ -156,6 +160,7 @@ create or replace function {endpoint_rotate}(tenant text, id text, grace interva
 language plpgsql volatile
 as $outboxd_body$
 declare
+    is_own boolean := {require_own}({endpoint_rotate_literal});
     new_secret text := coalesce($4, {endpoint_new_secret}());
 begin
     perform {endpoint_lock}($1, $2);
@@ -177,6 +182,8 @@ $outboxd_body$;
 create or replace function {endpoint_disable}(tenant text, id text, reason text default null) returns void
 language plpgsql volatile
 as $outboxd_body$
+declare
+    is_own boolean := {require_own}({endpoint_disable_literal});
 begin
     perform {endpoint_lock}($1, $2);
     update {endpoints} as e
@@ -189,6 +196,8 @@ $outboxd_body$;
 create or replace function {endpoint_enable}(tenant text, id text) returns void
 language plpgsql volatile
 as $outboxd_body$
+declare
+    is_own boolean := {require_own}({endpoint_enable_literal});
 begin
     perform {endpoint_lock}($1, $2);
     update {endpoints} as e
@@ -202,6 +211,8 @@ $outboxd_body$;
 create or replace function {endpoint_delete}(tenant text, id text) returns void
 language plpgsql volatile
 as $outboxd_body$
+declare
+    is_own boolean := {require_own}({endpoint_delete_literal});
 begin
     perform {endpoint_lock}($1, $2);
     delete from {endpoints} as e where e.id = $2;
@@ -213,6 +224,7 @@ create or replace function {endpoint_test}(tenant text, id text) returns uuid
 language plpgsql volatile
 as $outboxd_body$
 declare
+    is_own boolean := {require_own}({endpoint_test_literal});
     message_id uuid := {new_id}();
 begin
     if {endpoint_lock}($1, $2) = 'disabled' then
@@ -254,7 +266,8 @@ as $outboxd_body$
     where m.topic like '%/@endpoints'
 $outboxd_body$;
 
-create or replace view {endpoint_deliveries} as select * from {endpoint_copies}();
+create or replace view {endpoint_deliveries} as
+select * from {endpoint_copies}() where {require_own}({endpoint_copies_literal}, {endpoint_copies_literal}::regproc);
 
 -- Reading it still needs the privilege to read the outbox.
 grant select on {endpoint_deliveries} to public;

@@ -29,7 +29,7 @@ create trigger {endpoint_call_trigger} after insert on {endpoint_call_unqualifie
 begin /* outboxd revision 2 */
     delete from {endpoint_call_unqualified};
     select raise(abort, 'endpoints are not enabled: stop all older relays, then run "outboxd migrate --enable-features"')
-    where not exists (select 1 from {versions_unqualified} where works_with >= 7);
+    where (select max(works_with) from {versions_unqualified}) < 7;
     select raise(abort, 'invalid endpoint action: use add, update, rotate, disable, enable, delete or test')
     where (new.action in ('add', 'update', 'rotate', 'disable', 'enable', 'delete', 'test')) is not 1;
     select raise(abort, 'endpoint not found: the tenant has none with this ID')
@@ -64,12 +64,12 @@ begin /* outboxd revision 2 */
         )
         and (port = '' or (port glob ':[1-9]*' and port not glob ':*[^0-9]*' and cast(substr(port, 2) as integer) <= 65535))
     ) is not 1;
-    -- Older versions of SQLite end a JSON string at an escaped NUL.
+    -- Older versions of SQLite end a JSON string at an escaped NUL. Django's parser would misread a backslash in a string.
     select raise(abort, 'invalid endpoint topics: list 1 to 100 patterns of 1 to 255 bytes, with "*" only at the end, as in "orders.*"')
     where case
         when new.topics is null then 0
         when typeof(new.topics) <> 'text' or not json_valid(new.topics) then 1
-        else json_array_length(new.topics) not between 1 and 100 or instr(replace(new.topics, '\\', ''), '\u0000') or exists (
+        else json_array_length(new.topics) not between 1 and 100 or instr(replace(new.topics, char(92, 92), ''), char(92) || 'u0000') or exists (
             select 1
             from json_each(new.topics) as t
             where t.type <> 'text'
@@ -82,7 +82,7 @@ begin /* outboxd revision 2 */
     where case
         when new.headers is null then 0
         when typeof(new.headers) <> 'text' or not json_valid(new.headers) then 1
-        else json_type(new.headers) <> 'object' or instr(replace(new.headers, '\\', ''), '\u0000') or (
+        else json_type(new.headers) <> 'object' or instr(replace(new.headers, char(92, 92), ''), char(92) || 'u0000') or (
             select count(*) > 20 or total(length(h.key) + length(h.value)) > 16384 or max(
                 length(h.key) not between 1 and 100
                 or h.key glob '*[^A-Za-z0-9_-]*'

@@ -1,6 +1,7 @@
 //! The docs' code for producers and receivers, run with real drivers and libraries of other languages.
 
 mod endpoints_tutorial;
+mod frameworks;
 mod idempotency_page;
 mod publish_page;
 mod signatures;

@@ -300,7 +300,12 @@ fn what_weakens_the_table_is_said() {
          select pg_stat_force_next_flush()",
     );
 
-    assert_says(&finding(&stage, "indexes"), "fail", "outbox_due, outbox_dead, outbox_held", "migrate --print");
+    assert_says(
+        &finding(&stage, "indexes"),
+        "fail",
+        "index outbox_due, index outbox_dead, index outbox_held",
+        "outboxd migrate",
+    );
     assert_says(&finding(&stage, "unused indexes"), "warn", "everybody", "drop");
     assert_says(&finding(&stage, "vacuum"), "fail", "off for the table", "alter table");
 }

@@ -41,6 +41,7 @@ mod publish_mysql;
 mod readme;
 mod redaction;
 mod replay;
+mod restores;
 mod schedules;
 mod service;
 mod simulated_responses;

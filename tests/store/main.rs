@@ -77,6 +77,7 @@ mod records;
 /// Rows that a database refuses to write.
 mod refused;
 /// Latest wins.
+mod repair;
 mod replace;
 /// Delivered messages that are sent again.
 mod replay;

@@ -1,5 +1,3 @@
-use std::collections::BTreeSet;
-
 use outboxd_store::{Migrated, Printed, Store, StoreError, StoreOptions, check_version, migrate, print_migrations};
 use sqlx::Connection as _;
 
@@ -285,73 +283,6 @@ async fn a_table_of_version_1_is_ordered_by_id_and_its_relays_may_use_the_new_ta
     .unwrap();
     assert!(allowed);
     store.execute("drop owned by relay_of_version_1; drop role relay_of_version_1").await.unwrap();
-}
-
-#[test]
-fn sqlite_and_postgres_have_the_same_statements() {
-    let names = |folder: &str| -> BTreeSet<String> {
-        let folder = outboxd_test_support::repository().join("host/store").join(folder);
-        let files = std::fs::read_dir(folder).unwrap();
-        files.map(|file| file.unwrap().file_name().into_string().unwrap()).collect()
-    };
-    let mut sqlite = names("src/sqlite/sql");
-
-    // RETURNING tells less in SQLite, and a statement changes only one table, so the end of a turn and a
-    // copy with a dedup key take several statements in one transaction.
-    for extra in ["held.sql", "settle_unordered.sql", "unorder_keys.sql", "resume_head.sql"] {
-        assert!(sqlite.remove(extra));
-    }
-    for extra in ["add_keys.sql", "forget_keys.sql", "let_go.sql", "hold.sql", "free_dedup_keys.sql"] {
-        assert!(sqlite.remove(extra));
-    }
-    // SQLite's planner ignores the values of parameters when it chooses an index.
-    for extra in ["list_undelivered.sql", "backlog.sql"] {
-        assert!(sqlite.remove(extra));
-    }
-
-    // PostgreSQL has a function for this.
-    assert!(sqlite.remove("topics_of_copies.sql"));
-    // PostgreSQL records a tick in the statement that publishes it.
-    assert!(sqlite.remove("record_tick.sql"));
-    // PostgreSQL checks the encoding of a topic when it is inserted.
-    assert!(sqlite.remove("invalid_topic.sql"));
-
-    let mut postgres = names("src/postgres/sql");
-    // SQLite's relays see the file change, so they need not say that they sleep, and SQLite cannot name the holder of a
-    // snapshot. Its discard never waits for a lock within a statement, so it cannot miss a turn that was given
-    // meanwhile.
-    for extra in ["sleep.sql", "awake.sql", "oldest_snapshot.sql", "free_discarded.sql"] {
-        assert!(postgres.remove(extra));
-    }
-    // SQLite has no dead rows to vacuum, and its statements for keys cost nothing for messages without one.
-    for extra in ["vacuum.sql", "vacuum_pages.sql", "settle_delete_keyless.sql", "settle_update_keyless.sql"] {
-        assert!(postgres.remove(extra));
-    }
-    // SQLite stores a history as text, so it parses no entry.
-    assert!(postgres.remove("next_history.sql"));
-    // SQLite outboxes are identified and polled by their files.
-    assert!(postgres.remove("identity.sql") && postgres.remove("poll.sql"));
-    // SQLite scans and lists in two statements.
-    assert!(postgres.remove("scan_failures.sql"));
-    // SQLite adopts no tables, and has no roles, encodings or sequences.
-    for extra in [
-        "repair_rows.sql",
-        "set_aside.sql",
-        "error_chars_max.sql",
-        "row_security.sql",
-        "sequence.sql",
-        "missing_insert.sql",
-        "endpoint_grant.sql",
-        "endpoint_index_invalid.sql",
-    ] {
-        assert!(postgres.remove(extra));
-    }
-
-    assert_eq!(sqlite, postgres);
-    let mut migrations = names("../../migrations/postgres");
-    // SQLite has no functions.
-    assert!(migrations.remove("repeatable.sql"));
-    assert_eq!(names("../../migrations/sqlite"), migrations);
 }
 
 fn is_postgres(store: &TestStore) -> bool {

@@ -1,4 +1,6 @@
 //! Keeps binary payloads out of an upgraded outbox until its older relays, which cannot decode them, are stopped.
+//!
+//! An outbox without a version row has no older relays: a test suite has emptied its tables.
 
 use std::future::Future;
 
@@ -50,7 +52,10 @@ impl ChecksFeatures for Postgres {
 
 impl ChecksFeatures for MySql {
     async fn has_features(transaction: &mut Transaction<'_, Self>, outbox: &Outbox) -> sqlx::Result<bool> {
-        let select = format!("select 1 from {} where works_with >= 6", outbox.in_mysql("versions"));
+        let select = format!(
+            "select 1 from {} where version > 0 having coalesce(max(works_with), 6) >= 6",
+            outbox.in_mysql("versions")
+        );
         Ok(!sqlx::query(AssertSqlSafe(select)).fetch_all(&mut **transaction).await?.is_empty())
     }
 }
@@ -60,7 +65,8 @@ impl ChecksFeatures for Sqlite {
     /// another writer.
     async fn has_features(transaction: &mut Transaction<'_, Self>, outbox: &Outbox) -> sqlx::Result<bool> {
         let update =
-            format!("update {} set works_with = works_with where works_with >= 6", outbox.in_sqlite("versions"));
-        Ok(sqlx::query(AssertSqlSafe(update)).execute(&mut **transaction).await?.rows_affected() > 0)
+            format!("update {} set works_with = works_with returning works_with", outbox.in_sqlite("versions"));
+        let rows: Vec<i64> = sqlx::query_scalar(AssertSqlSafe(update)).fetch_all(&mut **transaction).await?;
+        Ok(rows.into_iter().max().is_none_or(|works_with| works_with >= 6))
     }
 }

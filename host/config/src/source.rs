@@ -6,6 +6,8 @@ use outboxd_base::toml_reader::Reader;
 
 use super::environment::Environment;
 
+const DEFAULT: &str = "the default";
+
 /// Origin of a setting, as errors name it: `--database`, `DATABASE_URL` or `outboxd.toml:3`.
 #[derive(Clone)]
 pub struct Source(String);
@@ -18,8 +20,12 @@ impl Source {
             Some(value) if environment.get(&variable).is_some_and(|other| other == value) => variable,
             Some(_) => format!("--{key}"),
             None if reader.has(key) => reader.place(key),
-            None => "the default".into(),
+            None => DEFAULT.into(),
         })
+    }
+
+    pub fn is_default(&self) -> bool {
+        self.0 == DEFAULT
     }
 
     /// The line of `key` in the file.

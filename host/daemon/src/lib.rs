@@ -97,7 +97,11 @@ impl Daemon {
                 let outbox = OpenOutbox::new(store, delivery.handlers.clone(), config.relay.clone());
                 outbox.maintain(&tasks, retention.clone(), Gauges::Own);
                 tasks.start(|end| Scheduler::default().run(outbox.store.admin.clone(), delivery.handlers.clone(), end));
-                let relay = outbox.relay(identity).woken_by(delivery.plugins.activations());
+                let settings = Arc::new((config.clone(), options.clone()));
+                let relay = outbox.relay(identity).woken_by(delivery.plugins.activations()).rechecking(move || {
+                    let settings = settings.clone();
+                    async move { open::prepare(&settings.0, &settings.1).await }
+                });
                 let admin = admin.map(|admin| admin.of(&outbox, &config.database, &config.table));
                 (Outboxes::One(Box::new(relay)), admin.map(outboxd_admin::router), None)
             }

@@ -11,6 +11,11 @@ use outboxd_config::{Config, MigrateMode};
 
 /// Opens the outbox for a relay. The table is created or updated first, unless `migrate` is "off".
 pub async fn open(config: &Config, options: &StoreOptions) -> Result<Store, StoreError> {
+    prepare(config, options).await?;
+    Store::connect(options).await
+}
+
+pub async fn prepare(config: &Config, options: &StoreOptions) -> Result<(), StoreError> {
     let migrated = match config.migrate {
         MigrateMode::Auto => migrate_if_possible(options).await?,
         MigrateMode::Off => outboxd_store::check_version(options).await?,
@@ -21,7 +26,7 @@ pub async fn open(config: &Config, options: &StoreOptions) -> Result<Store, Stor
             "table {table} did not exist and was created in {database}; if your application publishes to another database, name that one with --database"
         );
     }
-    Store::connect(options).await
+    Ok(())
 }
 
 /// Migrates. A role that may not, or a table that stays locked, stops no relay whose schema is new enough to deliver.

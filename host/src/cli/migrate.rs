@@ -72,6 +72,11 @@ async fn print(global: &Global, printed: Printed) -> anyhow::Result<()> {
         return Ok(());
     }
     let (config, outbox) = outbox::one(global).await?;
+    if outbox.database_from.is_default() {
+        output::note(
+            "no database is configured, so this SQL is for SQLite; for another, pass --database postgres:// or mysql://",
+        );
+    }
     output::line(outboxd_store::print_migrations(&outbox_options(&config, &outbox)?, printed)?);
     Ok(())
 }
@@ -93,8 +98,18 @@ async fn migrate_one(config: &Config, outbox: &OutboxConfig, args: &MigrateArgs)
     let options = outbox_options(config, outbox)?;
     let name = if config.outboxes.is_empty() { String::new() } else { format!("{}: ", outbox.name) };
     let line = |text: &str| output::line(format!("{name}{text}"));
+    let (table, database) = (&outbox.table, without_password(&outbox.database));
+    let repair = async || {
+        let damage = outboxd_store::repair(&options).await.context("cannot migrate")?;
+        damage.iter().for_each(|damage| line(&format!("repaired outbox {table}, where {damage}")));
+        anyhow::Ok(())
+    };
+    repair().await?;
     let (migrated, procedures) = outboxd_store::migrate_explicitly(&options).await.context("cannot migrate")?;
-    let (table, database, to) = (&outbox.table, without_password(&outbox.database), migrated.to);
+    let to = migrated.to;
+    if (1..to).contains(&migrated.from) {
+        repair().await?;
+    }
     line(&match migrated.from {
         from if from == to => format!("table {table} in {database} is up to date: version {to}"),
         0 => format!("table {table} in {database} was created: version {to}"),

@@ -6,6 +6,7 @@ use outboxd_core::{DatabaseKind, TableName};
 use serde::Serialize;
 
 use crate::connect::kind;
+use crate::objects::Comparison;
 use crate::{Notify, Schema, Store, StoreError, StoreOptions, mysql, postgres, sqlite};
 
 /// One line of the examination's result.
@@ -66,7 +67,7 @@ pub async fn examine(options: &StoreOptions, snapshot_max: Duration) -> Result<V
     let may_open = kind != DatabaseKind::Sqlite || findings.iter().all(|found| found.verdict != Verdict::Fail);
     if may_open
         && options.shard.is_none()
-        && let Some(at) = findings.iter().position(|found| found.check == "schema" && found.verdict == Verdict::Ok)
+        && let Some(at) = findings.iter().position(|found| found.check == "schema" && found.verdict != Verdict::Fail)
         && let Ok(schema) = crate::connect::schema(options).await
     {
         findings.insert(at + 1, features(schema, kind, &options.table));
@@ -122,6 +123,11 @@ async fn endpoints(schema: Schema, kind: DatabaseKind, options: &StoreOptions) -
     Ok(Finding::ok(CHECK, found))
 }
 
+/// Returns the finding about the schema, and that about its indexes if they could be compared.
+pub(crate) fn compared(comparison: Result<Comparison, StoreError>) -> Vec<Finding> {
+    comparison.map_or_else(|error| vec![schema(Err(error))], |comparison| comparison.findings())
+}
+
 /// Judges the schema's version.
 pub(crate) fn schema(answer: Result<crate::Migrated, StoreError>) -> Finding {
     const CHECK: &str = "schema";
@@ -156,15 +162,15 @@ const PRIVILEGE_LACKING: [&str; 2] = ["(42501)", "(1142)"];
 /// The advice for a missing privilege.
 pub(crate) const GRANTS: &str = "grant it to the relay's role, as docs/reference/sql.md#privileges shows";
 
-/// Judges missing indexes. Only the one that claims read is a failure.
-pub(crate) fn indexes(missing: &[String]) -> Finding {
+/// Judges the missing indexes of a Citus shard. Only the one that claims read is a failure.
+pub(crate) fn shard_indexes(missing: &[String]) -> Finding {
     const CHECK: &str = "indexes";
     if missing.is_empty() {
         return Finding::ok(CHECK, "all there");
     }
     let found = format!("missing or invalid: {}", missing.join(", "));
     let advice = "create them as \"outboxd migrate --print\" shows, with \"create index concurrently\" on a busy table";
-    match missing.iter().any(|name| name.ends_with("_due")) {
+    match missing.iter().any(|name| name.contains("_due_")) {
         true => Finding::fail(CHECK, found, advice),
         false => Finding::warn(CHECK, found, advice),
     }
@@ -224,8 +230,8 @@ mod tests {
 
     #[test]
     fn only_the_claims_index_is_a_failure_when_it_is_missing() {
-        assert_eq!(indexes(&[]).verdict, Verdict::Ok);
-        assert_eq!(indexes(&["outbox_dead".into()]).verdict, Verdict::Warn);
-        assert_eq!(indexes(&["outbox_due".into()]).verdict, Verdict::Fail);
+        assert_eq!(shard_indexes(&[]).verdict, Verdict::Ok);
+        assert_eq!(shard_indexes(&["outbox_dead_7".into()]).verdict, Verdict::Warn);
+        assert_eq!(shard_indexes(&["outbox_due_7".into()]).verdict, Verdict::Fail);
     }
 }

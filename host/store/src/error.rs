@@ -23,7 +23,15 @@ pub enum StoreError {
     Broken(String),
 }
 
+/// The end of the error for a table or a column that does not exist.
+const MISSING_ADVICE: &str = "; run \"outboxd migrate\"";
+
 impl StoreError {
+    /// Whether a table or a column does not exist, as after a drop or during a restore.
+    pub fn is_missing_object(&self) -> bool {
+        matches!(self, StoreError::Broken(reason) if reason.ends_with(MISSING_ADVICE))
+    }
+
     /// The error of a statement that did not answer in time.
     pub(crate) fn late(after: Duration) -> Self {
         StoreError::Unavailable(format!("no answer within {:.1} s; the connection was closed", after.as_secs_f64()))
@@ -113,7 +121,7 @@ fn postgres_error(answer: &PgDatabaseError) -> StoreError {
         (_, "3F000") => StoreError::Broken(format!(
             "{message}; create it with \"create schema\", or choose another table with --table"
         )),
-        (_, "42P01" | "42703") => StoreError::Broken(format!("{message}; run \"outboxd migrate\"")),
+        (_, "42P01" | "42703") => StoreError::Broken(format!("{message}{MISSING_ADVICE}")),
         _ => StoreError::Broken(format!("{message} ({code})")),
     }
 }
@@ -141,7 +149,7 @@ pub(crate) fn mysql_error(answer: &MySqlDatabaseError) -> StoreError {
         _ if is_replica(answer) => StoreError::Unavailable(READ_ONLY.into()),
         // A row that changed meanwhile, a lock's timeout, a deadlock, a lock that was not waited for.
         (1020 | 1205 | 1213 | 3572, _) => StoreError::Locked(summary),
-        (MYSQL_TABLE_MISSING | 1054, _) => StoreError::Broken(format!("{message}; run \"outboxd migrate\"")),
+        (MYSQL_TABLE_MISSING | 1054, _) => StoreError::Broken(format!("{message}{MISSING_ADVICE}")),
         // A wrong text, a trigger's signal, a packet that is too large, a check; wrong data, constraints.
         (1265 | 1364 | 1366 | 1442 | 1644 | 1153 | 3819, _) | (_, "22" | "23") => StoreError::Refused(summary),
         // The user's limits of connections and statements.
@@ -169,7 +177,7 @@ fn sqlite_error(code: &str, message: &str) -> StoreError {
         // Too big, a constraint, a value of another type.
         Ok(18..=20) => StoreError::Refused(message.into()),
         Ok(1) if message.starts_with("no such table") || message.starts_with("no such column") => {
-            StoreError::Broken(format!("{message}; run \"outboxd migrate\""))
+            StoreError::Broken(format!("{message}{MISSING_ADVICE}"))
         }
         _ => StoreError::Broken(message.into()),
     }

@@ -25,6 +25,7 @@ mod key_updates;
 mod memory;
 mod migrate;
 mod mysql;
+mod objects;
 mod options;
 mod outbox;
 mod postgres;
@@ -64,7 +65,7 @@ pub use error::StoreError;
 pub use memory::{MemoryCancelled, MemoryMessage, MemoryStore};
 pub use migrate::{
     PendingProcedures, Printed, Procedures, check_version, enable_features, migrate, migrate_explicitly,
-    print_migrations,
+    print_migrations, repair,
 };
 pub use options::{Notify, OnDelivered, PasswordSource, Pooler, SqliteSynchronous, StoreOptions, UrlReader};
 pub use outbox::{Claimed, Due, DueTopic, OutboxStore, Wake};

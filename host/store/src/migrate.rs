@@ -7,7 +7,7 @@ use crate::schema::{Migrated, VERSION_MIN};
 use crate::{StoreError, StoreOptions, connect, mysql, postgres, sqlite};
 
 /// Migrates the schema to this binary's version. An interrupted migration can be run again, and concurrent ones wait
-/// for each other. It gives up after a minute if another session holds a lock.
+/// for each other. It gives up after a minute if another session holds a lock. An incomplete outbox needs [`repair`] first.
 pub async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
     within_a_minute(async {
         match connect::kind(&options.url)? {
@@ -24,6 +24,18 @@ pub async fn migrate_explicitly(options: &StoreOptions) -> Result<(Migrated, Pro
     match connect::kind(&options.url)? {
         DatabaseKind::MySql => within_a_minute(mysql::migrate_explicitly(options)).await,
         DatabaseKind::Postgres | DatabaseKind::Sqlite => Ok((migrate(options).await?, Procedures::default())),
+    }
+}
+
+/// Recreates what is missing from an outbox or was changed in it, and returns a description of that. It keeps rows and grants,
+/// and leaves other objects alone. Relays never do this, since a restore may be in progress.
+///
+/// Building an index reads the whole table, and has no time limit. After an upgrade, there may be more to repair.
+pub async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError> {
+    match connect::kind(&options.url)? {
+        DatabaseKind::Postgres => postgres::repair(options).await,
+        DatabaseKind::MySql => mysql::repair(options).await,
+        DatabaseKind::Sqlite => sqlite::repair(options).await,
     }
 }
 

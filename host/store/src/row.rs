@@ -324,6 +324,7 @@ impl From<KeyRow> for KeySummary {
 }
 
 from_row! {
+    #[derive(Clone, Copy)]
     pub(crate) struct VersionRow {
         pub(crate) version: i64,
         pub(crate) works_with: i64,

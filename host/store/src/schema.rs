@@ -1,5 +1,6 @@
 //! Schema versions and the migrations between them.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use outboxd_core::TableName;
@@ -18,6 +19,9 @@ pub(crate) struct Migration<'a> {
 
 /// The schema version that this binary migrates to.
 pub(crate) const VERSION: i64 = 7;
+
+/// The revision of the routines and triggers of PostgreSQL and SQLite, which change without a new schema version.
+pub(crate) const REVISION: u32 = 2;
 
 /// The oldest schema version that this binary works on. Checkpoints, the audit log and rollups need a later one.
 pub(crate) const VERSION_MIN: i64 = 4;
@@ -42,20 +46,17 @@ impl Schema {
     /// The schema of a new outbox.
     pub const NEW: Schema = Schema { version: VERSION, has_features: true, has_endpoints: true };
 
+    /// An outbox whose tables were emptied, as test suites do, has no older relays.
     pub(crate) fn of(applied: Option<VersionRow>) -> Schema {
-        let VersionRow { version, works_with } = applied.unwrap_or(VersionRow { version: 0, works_with: 0 });
+        let Some(VersionRow { version, works_with }) = applied else { return Schema::NEW };
         Schema { version, has_features: works_with >= FEATURES_VERSION, has_endpoints: works_with >= ENDPOINTS_VERSION }
     }
 }
 
 impl Migration<'_> {
     /// The `works_with` to record. A new outbox has no older relays, so it starts with every feature enabled.
-    pub(crate) fn works_with_after(&self, plan: Migrated) -> i64 {
-        if plan.from == 0 && self.version >= FEATURES_VERSION {
-            self.version.min(ENDPOINTS_VERSION)
-        } else {
-            self.works_with
-        }
+    pub(crate) fn works_with_after(&self, is_new: bool) -> i64 {
+        if is_new && self.version >= FEATURES_VERSION { self.version.min(ENDPOINTS_VERSION) } else { self.works_with }
     }
 }
 
@@ -100,8 +101,19 @@ select 7, 7 where not exists (select 1 from {versions});
 ";
 
 /// Fills the slots of `record.sql`.
-pub(crate) fn record(record: &Statement, version: i64, works_with: i64) -> Arc<str> {
+fn record(record: &Statement, version: i64, works_with: i64) -> Arc<str> {
     record.with([("version", version.to_string()), ("works_with", works_with.to_string())])
+}
+
+/// Returns the statements that record these versions.
+pub(crate) fn records(
+    sql: &Statement,
+    migrations: &[Migration],
+    versions: RangeInclusive<i64>,
+    is_new: bool,
+) -> String {
+    let applied = migrations.iter().filter(|migration| versions.contains(&migration.version));
+    applied.map(|one| format!("{};\n", record(sql, one.version, one.works_with_after(is_new)).trim_end())).collect()
 }
 
 /// Prints the migrations of a database that runs them in one transaction.

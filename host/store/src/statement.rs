@@ -1,7 +1,10 @@
 //! SQL statements as templates. Each `{slot}` is filled with a name or with a fragment that several statements share.
+//! `{slot_literal}` is the name as a string.
 
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
+
+use crate::table::literal;
 
 /// The values of the slots, for one outbox on one database.
 #[derive(Clone, Default)]
@@ -40,11 +43,13 @@ impl Names {
             written.push_str(before);
             let (name, rest) = after.split_once('}').unwrap_or_default();
             template = rest;
-            match self.slots.iter().rfind(|(known, _)| *known == name) {
-                Some((_, Slot::Text(text))) => written.push_str(text),
-                Some((_, Slot::Fragment(sql))) => self.write(sql, written),
+            let find = |name| self.slots.iter().rfind(|(known, _)| *known == name).map(|(_, slot)| slot);
+            match (find(name), name.strip_suffix("_literal").and_then(find)) {
+                (Some(Slot::Text(text)), _) => written.push_str(text),
+                (Some(Slot::Fragment(sql)), _) => self.write(sql, written),
+                (None, Some(Slot::Text(text))) => written.push_str(&literal(text)),
                 // The brace belongs to the statement, as in '{}'.
-                None => {
+                (None, _) => {
                     written.push('{');
                     template = after;
                 }

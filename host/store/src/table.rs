@@ -9,7 +9,7 @@ use crate::statement::Names;
 
 /// The tables and routines. Each one's slot is the end of its name. Not every database has all of them.
 const OBJECTS: &str = "control keys interventions tallies schedules replacements versions sleepers seq asleep readable \
-    new_id wake alone require_features publish publish_with publish_binary replace cancel cancel_id cancelled copy_topics withdraw \
+    new_id wake alone require_own require_features publish publish_with publish_binary replace cancel cancel_id cancelled copy_topics withdraw \
     endpoints endpoint_deliveries endpoint_copies endpoint_call require_endpoints endpoint_check endpoint_new_secret endpoint_lock \
     endpoint_add endpoint_update endpoint_rotate endpoint_disable endpoint_enable endpoint_delete endpoint_test";
 
@@ -53,6 +53,9 @@ const MYSQL_LINEAGE: [(&str, &str); 8] = [
     ("series_record", "concat({series_id}, ' ', {original_key}, ' series')"),
 ];
 
+/// The words that PostgreSQL 15 to 18 or PL/pgSQL reserve in some way, so that a name needs quotes.
+const POSTGRES_KEYWORDS: &str = include_str!("postgres/keywords.txt");
+
 /// One base64 digit. `random()` is a stream cipher that the operating system's random source seeds.
 const SQLITE_RANDOM_DIGIT: &str =
     "substr('ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/', 1 + (random() & 63), 1)";
@@ -67,31 +70,27 @@ macro_rules! fragments {
 impl Names {
     /// Names for PostgreSQL, all qualified by the schema.
     pub(crate) fn postgres(table: &TableName) -> Self {
-        let schema = quoted(table.schema_or_default());
+        Names::postgres_in(table, quoted(table.schema_or_default()))
+    }
+
+    /// Names for creating objects on PostgreSQL. They spell the schema as `pg_dump` does, since that is what tools that clone a
+    /// schema replace in the bodies of its functions.
+    pub(crate) fn postgres_schema(table: &TableName) -> Self {
+        let schema = table.schema_or_default();
+        let is_plain = schema.starts_with(|first: char| !first.is_ascii_digit())
+            && schema.chars().all(|character| matches!(character, 'a'..='z' | '0'..='9' | '_'))
+            && !POSTGRES_KEYWORDS.split_whitespace().any(|keyword| keyword == schema);
+        Names::postgres_in(table, if is_plain { schema.into() } else { quoted(schema) })
+    }
+
+    fn postgres_in(table: &TableName, schema: String) -> Self {
         let qualified = |name: &str| format!("{schema}.{}", quoted(name));
         // CREATE INDEX takes no schema: an index lies in its table's.
         let mut names = Names::new(table, qualified, quoted);
-        names.set("table_literal", literal(&qualified(table.table())));
-        for (slot, suffix) in [
-            ("asleep_literal", "asleep"),
-            ("control_literal", "control"),
-            ("endpoints_literal", "endpoints"),
-            ("endpoint_deliveries_literal", "endpoint_deliveries"),
-            ("endpoint_index_literal", "by_endpoint"),
-            ("keys_literal", "keys"),
-            ("interventions_literal", "interventions"),
-            ("tallies_literal", "tallies"),
-            ("replacements_literal", "replacements"),
-            ("schedules_literal", "schedules"),
-            ("seq_literal", "seq"),
-            ("sleepers_literal", "sleepers"),
-            ("versions_literal", "versions"),
-        ] {
-            names.set(slot, literal(&qualified(&table.derived(suffix))));
-        }
+        names.set("schema", &*schema);
+        names.set("endpoint_index_literal", literal(&qualified(&table.derived("by_endpoint"))));
         names.set("wake_literal", literal(&format!("{}()", qualified(&table.derived("wake")))));
         names.set("channel_literal", literal(&table.channel()));
-        names.set("endpoint_index_qualified", qualified(&table.derived("by_endpoint")));
         fragments!(names, "postgres/sql": summary scan endpoint_columns not_cancelled next_history lease claimed pass_slot lease_horizon);
         names.set_fragment(
             "is_waiting_replay",
@@ -103,7 +102,18 @@ impl Names {
 
     /// Names for MySQL. Its indexes belong to their table and have fixed names; its checks belong to the database.
     pub(crate) fn mysql(table: &TableName) -> Self {
-        let mut names = Names::new(table, |name| table.in_mysql(name), backquoted);
+        Names::mysql_with(table, |name| table.in_mysql(name))
+    }
+
+    /// Names for a procedure on MySQL. They are looked up in the procedure's own database, so a copy of it uses its own outbox.
+    pub(crate) fn mysql_procedure(table: &TableName, name: &str) -> Self {
+        let mut names = Names::mysql_with(table, backquoted);
+        names.set("procedure", table.in_mysql(name));
+        names
+    }
+
+    fn mysql_with(table: &TableName, qualified: impl Fn(&str) -> String) -> Self {
+        let mut names = Names::new(table, qualified, backquoted);
         for check in ["topic_check", "key_check", "dedup_key_check", "payload_check", "headers_check", "row_check"] {
             names.set(check, backquoted(&table.derived(check)));
         }
@@ -149,6 +159,11 @@ impl Names {
         names.set("random_base64", [SQLITE_RANDOM_DIGIT; 32].join("\n        || "));
         fragments!(names, "sqlite/sql": summary endpoint_columns not_cancelled next_history lease claimed topics_of_copies lease_horizon);
         Ok(names)
+    }
+
+    /// The names as a database's catalog has them.
+    pub(crate) fn unquoted(table: &TableName) -> Self {
+        Names::new(table, str::to_owned, str::to_owned)
     }
 
     fn new(table: &TableName, qualified: impl Fn(&str) -> String, index: impl Fn(&str) -> String) -> Self {

@@ -1,6 +1,6 @@
 -- Cancels the messages of a topic and key, and their copies for subscribers and endpoints. Counts those that were never
 -- attempted in @outbox_cancelled, those that were in @outbox_attempted, and those that are in flight in @outbox_in_flight.
-create /*M! or replace */ procedure /*!80029 if not exists */ {cancel}(
+create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     old_topic longtext character set utf8mb4,
     old_key longtext character set utf8mb4
 )

@@ -1,5 +1,5 @@
 -- Cancels one message, or its copies if it was copied already. It sets the same variables as a cancel by key.
-create /*M! or replace */ procedure /*!80029 if not exists */ {cancel_id}(old_id longtext character set utf8mb4)
+create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(old_id longtext character set utf8mb4)
 comment 'outboxd revision 15'
 modifies sql data
 sql security invoker

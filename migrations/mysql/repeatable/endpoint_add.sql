@@ -1,13 +1,13 @@
 -- Adds an endpoint, and leaves its ID in @outbox_endpoint_id and its secret in @outbox_endpoint_secret. Null means all topics,
 -- no extra headers and a generated secret.
-create /*M! or replace */ procedure /*!80029 if not exists */ {endpoint_add}(
+create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     new_tenant longtext character set utf8mb4,
     new_url longtext character set utf8mb4,
     new_topics longtext character set utf8mb4,
     new_headers longtext character set utf8mb4,
     new_secret longtext character set utf8mb4
 )
-comment 'outboxd revision 7'
+comment 'outboxd revision 20'
 modifies sql data
 sql security invoker
 begin

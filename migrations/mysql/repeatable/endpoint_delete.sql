@@ -1,9 +1,9 @@
 -- Deletes an endpoint and its secrets.
-create /*M! or replace */ procedure /*!80029 if not exists */ {endpoint_delete}(
+create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     old_tenant longtext character set utf8mb4,
     old_id longtext character set utf8mb4
 )
-comment 'outboxd revision 12'
+comment 'outboxd revision 25'
 modifies sql data
 sql security invoker
 begin

@@ -1,10 +1,10 @@
 -- Stops deliveries to an endpoint. The reason may be null.
-create /*M! or replace */ procedure /*!80029 if not exists */ {endpoint_disable}(
+create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     old_tenant longtext character set utf8mb4,
     old_id longtext character set utf8mb4,
     new_reason longtext character set utf8mb4
 )
-comment 'outboxd revision 10'
+comment 'outboxd revision 23'
 modifies sql data
 sql security invoker
 begin

@@ -1,9 +1,9 @@
 -- Resumes deliveries to an endpoint, and forgets its failures.
-create /*M! or replace */ procedure /*!80029 if not exists */ {endpoint_enable}(
+create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     old_tenant longtext character set utf8mb4,
     old_id longtext character set utf8mb4
 )
-comment 'outboxd revision 11'
+comment 'outboxd revision 24'
 modifies sql data
 sql security invoker
 begin

@@ -1,12 +1,12 @@
 -- Replaces the secret, and leaves the new one in @outbox_endpoint_secret. The old one signs too during the grace period, 24 hours
 -- by default. Passing the current secret changes nothing, so a retry does not end the grace period.
-create /*M! or replace */ procedure /*!80029 if not exists */ {endpoint_rotate}(
+create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     old_tenant longtext character set utf8mb4,
     old_id longtext character set utf8mb4,
     grace_ms bigint,
     new_secret longtext character set utf8mb4
 )
-comment 'outboxd revision 9'
+comment 'outboxd revision 22'
 modifies sql data
 sql security invoker
 begin

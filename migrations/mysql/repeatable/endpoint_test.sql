@@ -1,9 +1,9 @@
 -- Publishes a test event for this endpoint alone, and leaves its message ID in @outbox_id.
-create /*M! or replace */ procedure /*!80029 if not exists */ {endpoint_test}(
+create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     old_tenant longtext character set utf8mb4,
     old_id longtext character set utf8mb4
 )
-comment 'outboxd revision 13'
+comment 'outboxd revision 26'
 modifies sql data
 sql security invoker
 begin

@@ -1,12 +1,12 @@
 -- Changes what is not null. A new URL has not failed yet.
-create /*M! or replace */ procedure /*!80029 if not exists */ {endpoint_update}(
+create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     old_tenant longtext character set utf8mb4,
     old_id longtext character set utf8mb4,
     new_url longtext character set utf8mb4,
     new_topics longtext character set utf8mb4,
     new_headers longtext character set utf8mb4
 )
-comment 'outboxd revision 8'
+comment 'outboxd revision 21'
 modifies sql data
 sql security invoker
 begin

@@ -1,6 +1,6 @@
 -- Publishes any bytes with a content type, and leaves the message's id in @outbox_id. The payload column holds only JSON, so
 -- they are stored as a string in base64, and a header marks the message. All arguments after the content type may be null.
-create /*M! or replace */ procedure /*!80029 if not exists */ {publish_binary}(
+create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     new_topic longtext character set utf8mb4,
     new_payload longblob,
     new_content_type longtext character set utf8mb4,
@@ -10,7 +10,7 @@ create /*M! or replace */ procedure /*!80029 if not exists */ {publish_binary}(
     delay_ms bigint,
     expires_ms bigint
 )
-comment 'outboxd revision 6'
+comment 'outboxd revision 19'
 modifies sql data
 sql security invoker
 begin
@@ -23,7 +23,7 @@ begin
             resignal;
         end;
     -- A subquery in `if` would lock the rows that it reads.
-    select count(*) > 0 into is_enabled from {versions} where works_with >= 6;
+    select coalesce(max(works_with), 6) >= 6 into is_enabled from {versions} where version > 0;
     if not is_enabled then
         signal sqlstate '55000' set message_text =
             'publishing binary payloads is not enabled: stop all older relays, then run "outboxd migrate --enable-features"';

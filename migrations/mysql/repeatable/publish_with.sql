@@ -1,7 +1,7 @@
 -- Publishes a message in the caller's open transaction, and leaves its id in @outbox_id: a procedure that returns rows
 -- cannot be called by a trigger. A second publish with the same topic and dedup key inserts nothing and leaves the first
 -- one's id. All arguments after the payload may be null.
-create /*M! or replace */ procedure /*!80029 if not exists */ {publish_with}(
+create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     new_topic longtext character set utf8mb4,
     new_payload longtext character set utf8mb4,
     new_key longtext character set utf8mb4,
@@ -10,7 +10,7 @@ create /*M! or replace */ procedure /*!80029 if not exists */ {publish_with}(
     delay_ms bigint,
     expires_ms bigint
 )
-comment 'outboxd revision 2'
+comment 'outboxd revision 17'
 modifies sql data
 sql security invoker
 begin

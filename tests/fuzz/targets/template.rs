@@ -13,7 +13,8 @@ mod placeholders;
 pub fn try_one(text: &str) {
     let [setting, key, header, secret] = text.splitn(4, '|').collect::<Vec<_>>()[..] else { return };
     let Ok(template) = Template::parse(setting) else { return };
-    let message = Fields { id: "1", topic: "t", key: Some(key), headers: &[("a".into(), header.into())] };
+    let message =
+        Fields { id: "1", topic: "t", key: Some(key), outbox: || None, headers: &[("a".into(), header.into())] };
     let (url, header) = (template.url(&message), template.header(&message));
     for filled in url.iter().chain(&header) {
         assert!(filled.matches("{{secret:").count() <= setting.matches("{{").count(), "the message asks for a secret");

@@ -1,9 +1,13 @@
 //! Compares what the targets got with the numbered guarantees of docs/concepts/guarantees.md.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::draw::{Handler, Order, Plugin};
 use super::world::{Arrival, Event, World};
+
+/// The time from the start of a claim to its request.
+const CLAIM_MAX: Duration = Duration::from_millis(300);
 
 pub fn findings(world: &World) -> Vec<String> {
     let (arrivals, mut findings) = (world.arrivals(), copies(world));
@@ -71,18 +75,21 @@ fn delivery(world: &World, event: &Event, got: &[&Arrival], receipts: Option<usi
 /// Only the attempt in flight may follow a cancel or a replace, or the one that a maximum wait has earned.
 fn withdrawal(world: &World, event: &Event, got: &[&Arrival]) -> Option<&'static str> {
     let is_violated = event.withdrawals.iter().any(|withdrawal| {
-        // A cancel leaves finished messages, which an operator may send again. A replace leaves nothing to send.
-        let next_resend =
-            world.resends.iter().map(|(at, _)| *at).find(|at| *at > withdrawal.at && !withdrawal.is_replace);
+        // A cancel leaves finished messages, which an operator may send again. A replace leaves nothing to send, except for a
+        // delivered copy whose original was purged.
+        let may_resend = !withdrawal.is_replace || world.has_purged;
+        let next_resend = world.resends.iter().map(|(at, _)| *at).find(|at| *at > withdrawal.at && may_resend);
         let later = got.iter().filter(|one| one.at > withdrawal.at && next_resend.is_none_or(|resend| one.at < resend));
-        let (is_in_flight, is_spared) = (withdrawal.had_call_in_flight, withdrawal.is_replace && event.has_max_wait);
-        let requests_max = match world.setup.plugins.iter().any(|plugin| plugin.handler == Handler::Batches) {
-            // A failed batch of three is split within its attempt, which is refunded if the search gives up.
-            true => 3 * (usize::from(is_in_flight) + usize::from(is_spared)),
-            false => usize::from(is_in_flight || is_spared),
-        };
-        // A frozen relay sends its request late.
-        later.count() > requests_max + 2 * usize::from(world.setup.is_disturbed)
+        // A replace locks no copy, so nothing shows a claim that was running at its commit.
+        let was_being_claimed = withdrawal.is_replace && later.clone().any(|one| one.at < withdrawal.at + CLAIM_MAX);
+        let (is_in_flight, is_spared) =
+            (withdrawal.had_call_in_flight || was_being_claimed, withdrawal.is_replace && event.has_max_wait);
+        let has_batches = world.setup.plugins.iter().any(|plugin| plugin.handler == Handler::Batches);
+        // A canary's fault uses no attempt, and neither does a split batch whose search gives up.
+        let refunds = usize::from(is_spared && world.has_had_canary) + usize::from(is_spared && has_batches);
+        let calls = usize::from(is_in_flight || is_spared) + refunds;
+        // A failed batch of three is split within its attempt, and a frozen relay sends its request late.
+        later.count() > calls * if has_batches { 3 } else { 1 } + 2 * usize::from(world.setup.is_disturbed)
     });
     is_violated.then_some("guarantee 8: it was attempted after its cancellation")
 }
@@ -104,7 +111,7 @@ fn order(world: &World, plugin: &Plugin, got: &[&Arrival]) -> Vec<String> {
         if plugin.order == Order::Block && !first_times.is_sorted() {
             problems.push(format!("key {key} arrived as {numbers:?}"));
         }
-        if key.starts_with('r') && numbers.last() != numbers.iter().max() {
+        if key.starts_with('r') && !world.has_purged && numbers.last() != numbers.iter().max() {
             problems.push(format!("guarantee 8: key {key} ends on a replaced version in {numbers:?}"));
         }
     }

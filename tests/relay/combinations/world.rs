@@ -74,6 +74,8 @@ pub struct World {
     pub events: Vec<Event>,
     /// When an operator started to send finished messages again, and whether delivered ones were among them.
     pub resends: Vec<(Instant, bool)>,
+    pub has_purged: bool,
+    pub has_had_canary: bool,
     endpoints: BTreeMap<String, String>,
     paused: BTreeSet<String>,
     versions: u32,
@@ -109,6 +111,8 @@ impl World {
             setup: setup.clone(),
             events: Vec::new(),
             resends: Vec::new(),
+            has_purged: false,
+            has_had_canary: false,
             endpoints: BTreeMap::new(),
             paused: BTreeSet::new(),
             versions: 0,
@@ -167,6 +171,7 @@ impl World {
             Order::PerKey => "limits.per_key = 2",
         };
         self.versions += 1;
+        self.has_had_canary |= canary;
         let (verb, pattern) = (if plugin.subscribes { "subscribe" } else { "topics" }, self.setup.pattern);
         let rollout = if canary { "rollout = { canary = 0.5, calls = 5 }" } else { "" };
         let version = format!("limits.deadline = \"{}ms\"", 10_000 + self.versions);
@@ -239,7 +244,10 @@ impl World {
                 self.stage.outboxd(&[verb, &paused]).ok();
                 self.paused.extend((verb == "pause").then_some(paused));
             }
-            Step::Purge => drop(self.stage.outboxd(&["purge", "--older-than", "0s"]).ok()),
+            Step::Purge => {
+                self.stage.outboxd(&["purge", "--older-than", "0s"]).ok();
+                self.has_purged = true;
+            }
             Step::Reload { plugin, canary } => self.install(&self.setup.plugins[*plugin].clone(), *canary),
             Step::SetTarget { recipient, fails, lags } => {
                 let Targets { failing, lagging, .. } = &mut *self.targets.lock().unwrap();

@@ -99,7 +99,12 @@ async fn the_servers_defaults_decide_nothing() {
 
 #[tokio::test]
 async fn doctor_names_weak_settings_a_missing_index_and_an_old_snapshot() {
-    let server = TestMySql::start_with(&["log-bin", "innodb-flush-log-at-trx-commit=2", "max-allowed-packet=1M"]);
+    let server = TestMySql::start_with(&[
+        "log-bin",
+        "binlog-format=MIXED",
+        "innodb-flush-log-at-trx-commit=2",
+        "max-allowed-packet=1M",
+    ]);
     let store = TestStore::mysql_on(&server).await;
     store.execute("alter table outbox drop index waiting").await.unwrap();
     let mut report = store.mysql_connection().await;
@@ -110,8 +115,11 @@ async fn doctor_names_weak_settings_a_missing_index_and_an_old_snapshot() {
 
     let found = complaints(&store.options, Duration::ZERO).await;
 
-    assert_eq!(found.iter().map(|one| one.check).collect::<Vec<_>>(), ["durability", "packets", "indexes", "snapshot"]);
-    assert!(found[2].found.contains("waiting") && found[3].found.contains(&holder), "{found:?}");
+    assert_eq!(
+        found.iter().map(|one| one.check).collect::<Vec<_>>(),
+        ["durability", "writable", "packets", "indexes", "snapshot"]
+    );
+    assert!(found[3].found.contains("waiting") && found[4].found.contains(&holder), "{found:?}");
     for (setting, said) in [("binlog_format = STATEMENT", "holds statements"), ("read_only = 1", "read-only")] {
         server.execute(&format!("set global {setting}")).unwrap();
         assert!(failures(&store.options).await.contains(said), "{setting}");

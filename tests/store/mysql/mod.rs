@@ -27,7 +27,7 @@ use crate::backend::{TOPIC, TestStore, draft};
 use crate::keys::BLOCK;
 
 /// The name of a store's database.
-fn database(store: &TestStore) -> &str {
+pub fn database(store: &TestStore) -> &str {
     store.options.url.split(['/', '?']).nth(3).expect("a name")
 }
 

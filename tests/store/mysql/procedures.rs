@@ -44,7 +44,7 @@ impl Released {
         let producer = format!("producer_{}", database(&store));
         let (user, odd) = (format!("{producer}@localhost"), format!("`{producer}'s`@`%`"));
         let grants = format!(
-            "delete from outbox_versions where version = -2; create user {user}, {odd}; grant select, insert on outbox to {user};
+            "delete from outbox_versions where version in (-17, -18); create user {user}, {odd}; grant select, insert on outbox to {user};
              grant execute on procedure outbox_publish to {user}; grant execute on procedure outbox_publish_with to {user};
              grant alter routine on procedure outbox_publish_with to {odd} with grant option"
         );
@@ -84,7 +84,10 @@ async fn a_starting_relay_replaces_procedures_only_where_that_needs_no_drop() {
     let grants = old.grants().await;
     check_version(&old.store.options).await.unwrap();
     migrate(&old.relay).await.unwrap();
-    assert_eq!(warning(&old.store.options).await, "procedure outbox_publish_with is outdated");
+    assert_eq!(
+        warning(&old.store.options).await,
+        "procedure outbox_publish_with is outdated, procedure outbox_publish is outdated"
+    );
     assert!(warning(&old.relay).await.contains("outbox_publish_with may be outdated"));
 
     migrate(&old.store.options).await.unwrap();
@@ -101,7 +104,10 @@ async fn an_administrators_migration_replaces_procedures_and_keeps_every_grant()
 
     let (_, procedures) = migrate_explicitly(&old.store.options).await.unwrap();
 
-    assert_eq!((procedures.installed, procedures.pending), (vec!["outbox_publish_with".to_owned()], None));
+    assert_eq!(
+        (procedures.installed, procedures.pending),
+        (vec!["outbox_publish_with".to_owned(), "outbox_publish".into()], None)
+    );
     assert!(old.is_upgraded().await);
     assert_eq!(old.grants().await, grants);
     assert_eq!(old.procedures().await, ALL);
@@ -195,7 +201,7 @@ async fn missing_procedures_are_reported_and_created_again() {
 #[tokio::test]
 async fn a_newer_procedure_is_left_alone() {
     let store = TestStore::mysql().await;
-    store.execute("alter procedure outbox_publish_with comment 'outboxd revision 10'").await.unwrap();
+    store.execute("alter procedure outbox_publish_with comment 'outboxd revision 1000'").await.unwrap();
 
     assert_eq!(migrate_explicitly(&store.options).await.unwrap().1, Default::default());
     assert_eq!(warning(&store.options).await, "");

@@ -16,11 +16,15 @@ export function notEnabled(cause?: unknown): Invalid {
   return new Invalid(message, cause === undefined ? {} : { cause });
 }
 
-/** A select that returns a row if the features are enabled. On PostgreSQL it fails otherwise. */
+/**
+ * A select that returns a row if the features are enabled. On PostgreSQL it fails otherwise. An outbox whose tables a test suite
+ * has emptied has no older relays.
+ */
 export function selectIfEnabled(database: Database, table: string): string {
   return database === 'postgres'
     ? `select 1 where cast(${qualifiedName(database, table, 'require_features')}('${FEATURE}') as text) is not null`
-    : `select 1 from ${qualifiedName(database, table, 'versions')} where works_with >= 6`;
+    : `select 1 from (select max(works_with) as latest from ${qualifiedName(database, table, 'versions')} where version > 0) as v
+       where coalesce(latest, 6) >= 6`;
 }
 
 /** PostgreSQL's function exists since schema 6. */

@@ -83,6 +83,9 @@ describe('the package installs', { concurrency: true }, () => {
       await run(project, tsc, '--strict', '--module', 'nodenext', 'esm.mts', 'commonjs.cts');
       for (const file of ['esm.mjs', 'commonjs.cjs'])
         assert.equal(await run(project, process.execPath, file), 'true\nfunction\n');
+      // As Jest and older compilers do, these accept no ES module in CommonJS.
+      await run(project, tsc, '--strict', '--module', 'node16', 'commonjs.cts');
+      assert.equal(await run(project, process.execPath, '--no-experimental-require-module', 'commonjs.cjs'), 'true\nfunction\n');
     });
   }
 });

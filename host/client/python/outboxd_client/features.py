@@ -11,12 +11,13 @@ from .table import qualified_name
 _FEATURE = "publishing binary payloads"
 _UNDEFINED_FUNCTION = "42883"
 
-# Each returns a row if the features are enabled. SQLite's is a write: after a read, the insert of a deferred transaction would
-# fail at once instead of waiting for another writer.
+# Each returns numbers, of which the highest is 6 or more if the features are enabled. An outbox whose tables a test suite has
+# emptied has none, and no older relays. SQLite's is a write: after a read, the insert of a deferred transaction would fail at once
+# instead of waiting for another writer.
 _CHECKS = {
-    "postgresql": ("require_features", f"select cast({{name}}('{_FEATURE}') as text)"),
-    "mysql": ("versions", "select 1 from {name} where works_with >= 6"),
-    "sqlite": ("versions", "update {name} set works_with = works_with where works_with >= 6 returning version"),
+    "postgresql": ("require_features", f"select 6, cast({{name}}('{_FEATURE}') as text)"),
+    "mysql": ("versions", "select works_with from {name} where version > 0"),
+    "sqlite": ("versions", "update {name} set works_with = works_with returning works_with"),
 }
 
 
@@ -32,7 +33,7 @@ def require_features(
         if _is_missing_function(error) or is_missing_table(error, table, "versions"):
             raise Invalid(advice) from error
         raise
-    if not rows:
+    if max((int(row[0]) for row in rows), default=6) < 6:
         raise Invalid(advice)
 
 

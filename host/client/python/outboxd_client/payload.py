@@ -32,7 +32,7 @@ def payload_text(payload: object, payload_max: int, default: Default | None = No
             "the payload is a str that contains JSON, and is published as one JSON string; "
             "pass the value itself, or payload.encode() to publish the JSON as it is",
             DoubleEncodingWarning,
-            stacklevel=_caller_level(),
+            stacklevel=caller_level(),
         )
     return text
 
@@ -64,7 +64,7 @@ def _is_object_or_array(text: str) -> bool:
         return False
 
 
-def _caller_level() -> int:
+def caller_level() -> int:
     """The `stacklevel` that makes a warning point at the application's call."""
     level, frame = 0, inspect.currentframe()
     while frame is not None and frame.f_globals.get("__name__", "").partition(".")[0] == __package__:

@@ -1,10 +1,13 @@
 """The behaviours that are MySQL's and MariaDB's own: snapshots, locks, times and limits."""
 
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from datetime import timedelta
 from typing import Any
 from uuid import uuid4
 
+import MySQLdb
 import pymysql
 import pytest
 from stages import MYSQL_LOGIN
@@ -72,3 +75,24 @@ def test_a_message_beyond_a_limit_is_refused_before_any_is_written(
         publish_many(mine, [NewMessage(topic, 1), message], payload_max=8 << 20)
 
     assert first_row(mine, "select count(*) from outbox where topic = %s", topic) == (0,)
+
+
+@pytest.mark.parametrize("victim", ["update locks set v = 1 where id = 2", "select v from locks where id >= 1 for update"])
+@pytest.mark.parametrize("rolls_back", [False, True])
+def test_mysqlclient_tells_a_deadlock_from_a_ping_after_its_rollback(other: pymysql.Connection, victim: str, rolls_back: bool) -> None:
+    first_row(other, "create table if not exists locks (id int primary key, v int)")
+    first_row(other, "replace into locks values (1, 0), (2, 0), (3, 0), (4, 0)")
+    other.commit()
+    with MySQLdb.connect(**MYSQL_LOGIN, database="shop") as mine, ThreadPoolExecutor() as threads:
+        first_row(mine, "update locks set v = 1 where id = 1")
+        first_row(other, "update locks set v = 2 where id > 1")
+        rival = threads.submit(first_row, other, "update locks set v = 2 where id = 1")
+        with pytest.raises(MySQLdb.OperationalError, match="Deadlock"):
+            first_row(mine, victim)
+        rival.result()
+        if rolls_back:
+            mine.rollback()
+            first_row(mine, "select 1")
+
+        with nullcontext() if rolls_back else pytest.raises(Invalid):
+            publish(mine, "retried", 1)

@@ -17,6 +17,7 @@ from uuid import uuid4
 
 import pytest
 import sqlalchemy.exc
+import sqlparse
 from scratch import OUTBOXD, REPOSITORY, Database, blocks, empty_database, mariadb
 from sqlalchemy.ext.asyncio import create_async_engine
 from stages import DRIVERS, Stage, done
@@ -261,3 +262,32 @@ def test_the_package_installs_from_a_git_url(tmp_path: Path) -> None:
 
     code = "import sqlite3; from outboxd_client.testing import *; create_outbox(c := sqlite3.connect(':memory:')); published(c)"
     run(sys.executable, "-S", "-c", code, PYTHONPATH="installed")
+
+
+FORGOTTEN_ATOMIC = """
+class Forgetful(OrderTests):
+    def test_an_order_is_published(self):
+        with self.assertWarnsRegex(RuntimeWarning, "fails in production"):
+            publish(connection, "orders.created", {"order": 7})
+"""
+
+
+def test_a_django_test_warns_only_if_the_application_opens_no_transaction(tmp_path: Path) -> None:
+    (tmp_path / "test_guide.py").write_text(DJANGO + blocks("guides/testing.md", "Python", "python")[1] + FORGOTTEN_ATOMIC)
+
+    command = [sys.executable, "-m", "pytest", "-W", "error::RuntimeWarning"]
+    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120)
+
+    assert " 2 passed" in result.stdout, result.stdout
+
+
+def test_django_runs_the_printed_migration_on_sqlite(tmp_path: Path) -> None:
+    """It splits the file with a parser of its own, and removes the comments."""
+    outboxd = [OUTBOXD, "--database", "sqlite:outbox.db"]
+    sql = subprocess.check_output([*outboxd, "migrate", "--print", "--no-transaction"], cwd=tmp_path, text=True)
+    with closing(sqlite3.connect(tmp_path / "outbox.db")) as connection:
+        for statement in sqlparse.split(sql):
+            connection.execute(sqlparse.format(statement, strip_comments=True))
+        connection.commit()
+
+    assert "repaired" not in subprocess.check_output([*outboxd, "migrate"], cwd=tmp_path, text=True)

@@ -36,9 +36,14 @@ pub async fn create_outbox<C: TestConnection>(connection: &mut C, outbox: &Outbo
     Ok(transaction.commit().await?)
 }
 
-/// Deletes all messages.
+/// Deletes all messages and endpoints.
 pub async fn clear_outbox<C: TestConnection>(connection: &mut C, outbox: &Outbox) -> Result<(), PublishError> {
-    on_table(connection, outbox, "delete from {table}").await.map(drop)
+    on_table(connection, outbox, "delete from {table}").await?;
+    let endpoints = outbox.table.derived("endpoints");
+    if exists(connection, &outbox.table, &endpoints).await? {
+        query(connection, &format!("delete from {}", qualified(C::KIND, &outbox.table, &endpoints))).await?;
+    }
+    Ok(())
 }
 
 /// Returns the messages that match, oldest first.

@@ -136,9 +136,14 @@ impl Members {
         }
         info!("delivering from table {} in {}", outbox.table, without_password(&outbox.database));
 
-        let (tasks, relay) = (Tasks::default(), self.shared.relay(&open, name));
+        let (tasks, mut relay) = (Tasks::default(), self.shared.relay(&open, name));
         let is_shard = outbox.placement.is_some();
         if !is_shard {
+            let settings = Arc::new((self.shared.clone(), outbox.clone()));
+            relay = relay.rechecking(move || {
+                let settings = settings.clone();
+                async move { settings.0.prepare(&settings.1).await }
+            });
             tasks.start(|end| Scheduler::default().run_for(name.clone(), store.clone(), self.schedules.clone(), end));
         }
         let others = self.names.lock().len() - 1;

@@ -9,7 +9,7 @@ use outboxd_base::schedule::Schedule;
 use outboxd_core::connection::SeenAddresses;
 use outboxd_relay::delivery::{Relay, Slots, Stopped};
 use outboxd_relay::metrics::FleetMetrics;
-use outboxd_store::{Migrated, Notify, Prepare, ServerOptions, Servers, Store, StoreError, StoreOptions};
+use outboxd_store::{Notify, Prepare, ServerOptions, Servers, Store, StoreError, StoreOptions};
 use tokio::time::timeout;
 use tracing::{Span, error, error_span, info, warn};
 
@@ -74,32 +74,35 @@ impl Shared {
 
     /// Tries once to open the outbox. Its table is created or updated first, if its settings allow that.
     pub async fn open(&self, outbox: &OutboxConfig) -> Result<OpenOutbox, StoreError> {
-        let options = outbox_options(&self.config, outbox).map_err(|error| StoreError::Broken(format!("{error:#}")))?;
-        let options = self.guarded(options);
-        let (store, migrated) = self.prepare(outbox, &options).await?;
+        let store = self.servers.connect_as(&outbox.name, &self.options(outbox)?).await?;
+        self.prepare(outbox).await?;
         self.databases.add(store.addresses.iter().copied());
-        if migrated.from == 0 {
-            info!("table {} did not exist and was created in {}", outbox.table, outbox.described());
-        }
         Ok(OpenOutbox::new(store, self.handlers.clone(), self.config.relay.clone()))
     }
 
     /// A role that may not migrate, or a table that stays locked, stops no outbox whose schema is new enough to deliver.
-    async fn prepare(&self, outbox: &OutboxConfig, options: &StoreOptions) -> Result<(Store, Migrated), StoreError> {
-        let check = || self.servers.open(&outbox.name, options, Prepare::Check);
+    pub async fn prepare(&self, outbox: &OutboxConfig) -> Result<(), StoreError> {
+        let options = &self.options(outbox)?;
+        let check = || self.servers.prepare(options, Prepare::Check);
         if outbox.migrate == MigrateMode::Off {
-            return check().await;
+            return check().await.map(drop);
         }
-        match self.servers.open(&outbox.name, options, Prepare::Migrate).await {
+        match self.servers.prepare(options, Prepare::Migrate).await {
+            Ok(migrated) if migrated.from == 0 => {
+                info!("table {} did not exist and was created in {}", outbox.table, outbox.described());
+            }
             Err(error @ (StoreError::Broken(_) | StoreError::Locked(_))) => match check().await {
-                Ok((store, found)) if found.from < found.to => {
-                    warn_of_old_version(options, &found, &error);
-                    Ok((store, found))
-                }
-                _ => Err(error),
+                Ok(found) if found.from < found.to => warn_of_old_version(options, &found, &error),
+                _ => return Err(error),
             },
-            opened => opened,
+            migrated => drop(migrated?),
         }
+        Ok(())
+    }
+
+    fn options(&self, outbox: &OutboxConfig) -> Result<StoreOptions, StoreError> {
+        let options = outbox_options(&self.config, outbox).map_err(|error| StoreError::Broken(format!("{error:#}")))?;
+        Ok(self.guarded(options))
     }
 
     pub fn relay(&self, outbox: &OpenOutbox, name: &Arc<str>) -> Relay {

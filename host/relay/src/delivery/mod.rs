@@ -29,7 +29,7 @@ mod shares;
 mod usage;
 mod writer;
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,6 +52,10 @@ use self::plugins::{Plugins, Reservation};
 use self::recovery::Recovery;
 use self::results::Results;
 use self::retries::{Claimer, RetryCounts};
+
+/// The time between two checks of an outbox that has lost a table. A restore drops all tables before it creates any, and a relay
+/// should not create them in between.
+const RECHECK_EVERY: Duration = Duration::from_secs(5);
 
 /// Extra time after the grace period for interrupted calls to end and for their results to be written.
 const AFTER_GRACE: Duration = Duration::from_secs(2);
@@ -140,6 +144,9 @@ impl Slots {
     }
 }
 
+/// Checks the schema, and creates the outbox if that is allowed.
+type Recheck = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), StoreError>> + Send>> + Send + Sync>;
+
 /// Delivers the messages of one outbox. Any number of relays may share a database.
 pub struct Relay {
     outbox: Option<Arc<str>>,
@@ -150,6 +157,7 @@ pub struct Relay {
     draw_jitter: DrawJitter,
     options: RelayOptions,
     new_routes: Arc<Notify>,
+    recheck: Option<Recheck>,
 }
 
 /// The tasks that run from startup until shutdown.
@@ -178,7 +186,7 @@ impl Relay {
         let slots = Slots::new(options.concurrency);
         let leases = Leases::new(store.clone(), options.lease);
         let new_routes = Arc::default();
-        Relay { outbox: None, slots, store, handlers, leases, draw_jitter, options, new_routes }
+        Relay { outbox: None, slots, store, handlers, leases, draw_jitter, options, new_routes, recheck: None }
     }
 
     /// Makes this the loop of one of several outboxes, which get fair shares of `slots`.
@@ -189,6 +197,15 @@ impl Relay {
     /// Makes an idle relay look for due messages when `new_routes` is notified, instead of at its next poll.
     pub fn woken_by(self, new_routes: Arc<Notify>) -> Self {
         Relay { new_routes, ..self }
+    }
+
+    /// After the database has reported a missing table or column, the relay claims nothing until `recheck` succeeds. A restore
+    /// may be in progress, or the outbox may have to be created again.
+    pub fn rechecking<F>(self, recheck: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<(), StoreError>> + Send + 'static,
+    {
+        Relay { recheck: Some(Box::new(move || Box::pin(recheck()))), ..self }
     }
 
     /// Delivers until `shutdown` is cancelled, then drains the calls in flight. Database errors are retried.
@@ -255,6 +272,10 @@ impl Relay {
                 Err(error) => {
                     scheduler.failed();
                     shutdown.run_until_cancelled(sleep(outage.note(&error))).await;
+                    if let Some(recheck) = self.recheck.as_ref().filter(|_| error.is_missing_object()) {
+                        self.slots.plugins.line_up(&[], false);
+                        shutdown.run_until_cancelled(wait_until_complete(recheck)).await;
+                    }
                 }
                 Ok(()) => {}
             }
@@ -434,6 +455,18 @@ impl Relay {
             }
             (Ok(()), 0) => Stopped::Drained,
             (Ok(()), calls) => Stopped::Interrupted { calls },
+        }
+    }
+}
+
+/// It may be dropped, since a migration holds no lease and can run again.
+async fn wait_until_complete(recheck: &Recheck) {
+    let mut logged = None;
+    loop {
+        sleep(RECHECK_EVERY).await;
+        let Err(error) = recheck().await else { return };
+        if logged.replace(error.to_string()) != logged {
+            warn!("delivery waits: {error}");
         }
     }
 }

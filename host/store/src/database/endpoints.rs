@@ -17,16 +17,16 @@ use crate::{
 #[async_trait]
 impl<D: Database> OutboxEndpoints for D {
     async fn endpoints_of(&self, tenants: &[String]) -> Result<Vec<Endpoint>, StoreError> {
-        let rows = self.rows_for::<EndpointRow>(Reader::Attempt, query!(self.sql().endpoint_of_tenants, list(tenants)));
-        let mut endpoints: Vec<Endpoint> = converted(rows.await?);
+        let mut endpoints: Vec<Endpoint> =
+            converted(find(self, query!(self.sql().endpoint_of_tenants, list(tenants))).await?);
         // An `order by` would tempt a plan that was made for an empty table to scan the primary key.
         endpoints.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(endpoints)
     }
 
     async fn endpoint_targets(&self, ids: &[String]) -> Result<Vec<EndpointTarget>, StoreError> {
-        let rows = self.rows_for::<EndpointRow>(Reader::Attempt, query!(self.sql().endpoint_targets, list(ids)));
-        let mut targets: Vec<EndpointTarget> = converted(rows.await?);
+        let mut targets: Vec<EndpointTarget> =
+            converted(find(self, query!(self.sql().endpoint_targets, list(ids))).await?);
         // MySQL ignores trailing spaces.
         targets.retain(|target| ids.contains(&target.endpoint.id));
         targets.sort_by(|a, b| a.endpoint.id.cmp(&b.endpoint.id));
@@ -150,4 +150,13 @@ fn text(text: &str) -> String {
 
 fn list(texts: &[String]) -> Vec<String> {
     texts.iter().filter(|text| !text.contains('\0')).cloned().collect()
+}
+
+/// A message without an endpoint is dropped, so an empty result needs a second look.
+async fn find(database: &impl Database, query: Query) -> Result<Vec<EndpointRow>, StoreError> {
+    let rows = database.rows_for(Reader::Attempt, query).await?;
+    if rows.is_empty() {
+        database.confirm_no_endpoints().await?;
+    }
+    Ok(rows)
 }

@@ -201,6 +201,11 @@ pub(crate) trait Database: Send + Sync {
         self.execute(query!(self.sql().insert_copies, copies_json(copies))).await
     }
 
+    /// Fails if endpoints may exist although a statement has found none.
+    async fn confirm_no_endpoints(&self) -> Result<(), StoreError> {
+        Ok(())
+    }
+
     async fn endpoint_grant(&self) -> Result<Option<String>, StoreError> {
         Ok(None)
     }

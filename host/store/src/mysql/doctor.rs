@@ -8,19 +8,16 @@ use super::Statements;
 use super::connect::settings;
 use super::driver::connector;
 use super::literal::fill;
-use super::migrate::version_of;
 use super::privileges::PRIVILEGE_LACKING;
 use super::procedures;
+use super::repair::compare;
 use super::server::server;
 use super::session::{Session, answer};
-use crate::doctor::{Finding, GRANTS, Verdict, clock, schema};
+use crate::doctor::{Finding, GRANTS, Verdict, clock, compared};
 use crate::error::within;
 use crate::from_row::from_row;
 use crate::statement::Names;
 use crate::{SnapshotHolder, StoreError, StoreOptions};
-
-/// The server's error for a statement that names a missing index.
-const INDEX_MISSING: u16 = 1176;
 
 from_row! {
     struct Server {
@@ -28,6 +25,7 @@ from_row! {
         flushes: bool,
         binlog_lags: bool,
         logs_statements: bool,
+        logs_mixed: bool,
         packet_max: i64,
         now_ms: i64,
     }
@@ -56,17 +54,17 @@ async fn look(options: &StoreOptions, snapshot_max: Duration, findings: &mut Vec
     let server: Server = session.row(fill!(sql.doctor_server)).await?;
     findings.push(clock(server.now_ms, asked, SystemTime::now()));
     findings.extend([server.durability(), server.writable(), server.packets(options.payload_max)]);
-    let version = schema(version_of(session, &options.table).await);
-    let is_there = version.verdict == Verdict::Ok;
-    findings.push(version);
-    if is_there && server.writable().verdict == Verdict::Ok {
+    let mut compared = compared(compare(session, &options.table).await);
+    let is_there = compared[0].verdict != Verdict::Fail;
+    findings.push(compared.remove(0));
+    if is_there && server.writable().verdict != Verdict::Fail {
         findings.push(match session.change(fill!(sql.doctor_rights)).await.map_err(StoreError::from) {
             Ok(_) => Finding::ok("privileges", "this user has all the privileges that a relay needs"),
             Err(StoreError::Broken(error)) => Finding::fail("privileges", error, GRANTS),
             Err(error) => return Err(error),
         });
-        findings.push(indexes(session).await?);
     }
+    findings.extend(compared);
     if is_there {
         findings.push(procedures::examine(session, &options.table).await?);
     }
@@ -97,6 +95,9 @@ impl Server {
         } else if self.logs_statements {
             let found = "the binary log holds statements, so the server refuses writes at READ COMMITTED";
             Finding::fail(CHECK, found, "set binlog_format = ROW or MIXED")
+        } else if self.logs_mixed {
+            let found = "binlog_format is MIXED, so a trigger that publishes with a dedup key or cancels blocks other rows' writers";
+            Finding::warn(CHECK, found, "set binlog_format = ROW")
         } else {
             Finding::ok(CHECK, "the server accepts writes")
         }
@@ -112,17 +113,6 @@ impl Server {
                 Finding::warn("packets", found, format!("set it to {needed}: a larger statement ends its connection"))
             }
         }
-    }
-}
-
-/// Statements name their indexes, so each missing one is a failure.
-async fn indexes(session: &mut Session<'_>) -> Result<Finding, StoreError> {
-    let Err(error) = session.change(fill!(session.sql.doctor_indexes)).await else {
-        return Ok(Finding::ok("indexes", "all there"));
-    };
-    match answer(&error).filter(|answer| answer.number() == INDEX_MISSING) {
-        Some(missing) => Ok(Finding::fail("indexes", missing.message(), "add it as \"outboxd migrate --print\" shows")),
-        None => Err(error.into()),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Migrates without a transaction, since each change of the schema commits by itself. Every statement can therefore run
 //! twice, and the version is recorded last: a migration that breaks off begins again.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_core::TableName;
@@ -13,9 +14,11 @@ use super::driver::connector;
 use super::literal::fill;
 use super::privileges::TABLE_ACCESS_DENIED;
 use super::procedures::{self, Drops};
+use super::repair::compare;
 use super::server::server;
 use super::session::{Session, answer};
 use crate::error::MYSQL_TABLE_MISSING;
+use crate::row::VersionRow;
 use crate::schema::{Migrated, Migration, foreign, plan};
 use crate::statement::Names;
 use crate::text::Text;
@@ -23,7 +26,7 @@ use crate::{Printed, Procedures, StoreError, StoreOptions, Verdict};
 
 /// The file of version 5 ends by dropping and creating the procedures, which would revoke the grants on them. That part is
 /// left out: see [`procedures`].
-fn migrations() -> [Migration<'static>; 3] {
+pub(super) fn migrations() -> [Migration<'static>; 3] {
     let file = include_str!("../../../../migrations/mysql/0005_outbox.sql");
     let tables = file.split_once("\ndrop procedure").map_or(file, |(tables, _)| tables);
     [
@@ -37,8 +40,14 @@ fn migrations() -> [Migration<'static>; 3] {
     ]
 }
 
+/// Supersedes the views in the migrations.
+pub(super) const VIEWS: &str = include_str!("../../../../migrations/mysql/repeatable/views.sql");
+
+/// The revision that records those views. It is numbered like a procedure's.
+const VIEWS_REVISION: u32 = 27;
+
 /// How long a migration waits for another one. It is less than the minute that a whole migration may take.
-const LOCK_WAIT_S: u64 = 50;
+pub(super) const LOCK_WAIT_S: u64 = 50;
 
 /// A column that tells each of our tables from somebody else's. Tables are never adopted.
 const OWN: [(&str, &str); 5] = [
@@ -50,15 +59,15 @@ const OWN: [(&str, &str); 5] = [
 ];
 
 pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    Ok(connected(options, Occasion::Start).await?.0)
+    Ok(connected(options, async |session| update(session, &options.table, Occasion::Start).await).await?.0)
 }
 
 pub(crate) async fn migrate_explicitly(options: &StoreOptions) -> Result<(Migrated, Procedures), StoreError> {
-    connected(options, Occasion::Command).await
+    connected(options, async |session| update(session, &options.table, Occasion::Command).await).await
 }
 
 pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreError> {
-    Ok(connected(options, Occasion::Check).await?.0)
+    Ok(connected(options, async |session| update(session, &options.table, Occasion::Check).await).await?.0)
 }
 
 pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), StoreError> {
@@ -90,16 +99,19 @@ enum Occasion {
     Command,
 }
 
-async fn connected(options: &StoreOptions, occasion: Occasion) -> Result<(Migrated, Procedures), StoreError> {
+pub(super) async fn connected<T>(
+    options: &StoreOptions,
+    work: impl AsyncFnOnce(&mut Session<'_>) -> Result<T, StoreError>,
+) -> Result<T, StoreError> {
     let sql = Statements::new(&Names::mysql(&options.table));
     let mut connection = connector(options)?.open().await?.connection;
     let mut session = Session::new(&mut connection, &sql);
     server(&mut session).await?;
     session.queue(settings(&sql, Duration::from_secs(60), options.lock_timeout));
-    let migrated = update(&mut session, &options.table, occasion).await;
+    let done = work(&mut session).await;
     // An error while closing changes nothing: the answer is known.
     let _ = connection.close().await;
-    migrated
+    done
 }
 
 async fn update(
@@ -107,14 +119,23 @@ async fn update(
     table: &TableName,
     occasion: Occasion,
 ) -> Result<(Migrated, Procedures), StoreError> {
-    let mut plan = version_of(session, table).await?;
-    if occasion != Occasion::Check && plan.from < plan.to {
-        plan = apply(session, table).await?;
-    } else if plan.from == 0 {
-        return Ok((plan, Procedures::default()));
-    }
+    let comparison = compare(session, table).await?;
+    // A migration creates the table of versions first, and a restore creates it last.
+    let is_begun = !comparison.is_recorded && is_there(session, &Names::mysql(table), OWN[0]).await?;
+    let plan = match comparison.plan() {
+        _ if occasion != Occasion::Check && is_begun => apply(session, table).await?,
+        Ok(plan) if occasion != Occasion::Check && plan.from < plan.to => apply(session, table).await?,
+        Ok(plan) if plan.from == 0 => return Ok((plan, Procedures::default())),
+        plan => plan.inspect(|_| comparison.log())?,
+    };
     if occasion == Occasion::Command {
         lock(session, table, LOCK_WAIT_S).await?;
+        if session.rows::<()>(fill!(session.sql.recorded_revision, VIEWS_REVISION)).await?.is_empty() {
+            // The old views still work for most applications, so a missing privilege fails no deployment.
+            if let Some(error) = procedures::attempt(session, fill!(views(table))).await? {
+                warn!("the views of table {table} are outdated, and this account cannot replace them: {error}");
+            }
+        }
         return Ok((plan, procedures::install(session, table, Drops::Allowed).await?));
     }
     // Relays do not call the procedures, so no trouble with them stops a relay.
@@ -138,7 +159,7 @@ async fn update(
 }
 
 /// Waits for other migrations of the table. The lock is held until the connection closes.
-async fn lock(session: &mut Session<'_>, table: &TableName, wait_s: u64) -> Result<(), StoreError> {
+pub(super) async fn lock(session: &mut Session<'_>, table: &TableName, wait_s: u64) -> Result<(), StoreError> {
     // The lock of a relay that freezes ends with its connection.
     session.queue(fill!("set wait_timeout = 20"));
     match session.row(fill!(session.sql.lock_migrations, table.schema(), table.table(), wait_s)).await? {
@@ -153,26 +174,39 @@ async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated,
     for own in OWN {
         is_there(session, &names, own).await?;
     }
-    let plan = version_of(session, table).await?;
+    let comparison = compare(session, table).await?;
+    let recorded = plan(comparison.applied.filter(|_| comparison.is_recorded), table)?;
     session.require_writable();
     session.queue(fill!(sql.versions));
-    let missing: Vec<_> = migrations().into_iter().filter(|migration| migration.version > plan.from).collect();
+    let missing: Vec<_> = migrations().into_iter().filter(|migration| migration.version > recorded.from).collect();
     for migration in &missing {
         session.queue(fill!(names.write_into(migration.text.trim_end_matches([';', '\n']))));
     }
     // Newest first, so that a new outbox cannot be left looking like an upgraded one.
     for migration in missing.iter().rev() {
-        session.queue(fill!(sql.record, migration.version, migration.works_with_after(plan)));
+        session.queue(fill!(sql.record, migration.version, migration.works_with_after(!comparison.is_recorded)));
+    }
+    if !missing.is_empty() {
+        session.queue(fill!(views(table)));
     }
     session.send::<()>().await?;
-    Ok(plan)
+    if comparison.applied.is_none() {
+        comparison.log_creation();
+    }
+    Ok(recorded)
 }
 
-/// Reads the schema's version, and changes nothing.
-pub(super) async fn version_of(session: &mut Session<'_>, table: &TableName) -> Result<Migrated, StoreError> {
+/// The statements that replace the views and record that.
+fn views(table: &TableName) -> Arc<str> {
+    let record = format!("insert ignore into {{versions}} (version, works_with) values (-{VIEWS_REVISION}, 0)");
+    Names::mysql(table).write_into(&format!("{VIEWS}\n{record}"))
+}
+
+/// Reads the last version row.
+pub(super) async fn applied(session: &mut Session<'_>, table: &TableName) -> Result<Option<VersionRow>, StoreError> {
     match is_there(session, &Names::mysql(table), OWN[0]).await? {
-        true => plan(session.rows(fill!(session.sql.applied)).await?.pop(), table),
-        false => plan(None, table),
+        true => Ok(session.rows(fill!(session.sql.applied)).await?.pop()),
+        false => Ok(None),
     }
 }
 
@@ -202,7 +236,8 @@ pub(crate) fn print(table: &TableName, printed: Printed) -> String {
     let names = Names::mysql(table);
     let sql = Statements::new(&names);
     let tables = migrations().map(|migration| migration.text).join("\n");
-    let definitions = names.write_into(&format!("{tables}\n{}\n{RECORD_PRINTED}", procedures::definitions()));
+    let (tables, records) = (names.write_into(&tables), names.write_into(RECORD_PRINTED));
+    let definitions = format!("{tables}\n{};\n\n{}\n{records}", views(table), procedures::definitions(table));
     let statements = format!("{};\n\n{definitions}{}", sql.versions.trim_end(), procedures::records(&sql, table));
     match printed {
         Printed::Statements => statements,

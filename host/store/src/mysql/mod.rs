@@ -15,6 +15,7 @@ mod migrate;
 mod outbox;
 mod privileges;
 mod procedures;
+mod repair;
 mod sample;
 mod server;
 mod session;
@@ -26,6 +27,7 @@ pub(crate) use connect::MySql;
 pub(crate) use doctor::examine;
 pub(crate) use driver::connector;
 pub(crate) use migrate::{check_version, enable_features, migrate, migrate_explicitly, print};
+pub(crate) use repair::repair;
 pub(crate) use shared::Shared;
 
 crate::statement::statements! {
@@ -42,5 +44,5 @@ crate::statement::statements! {
     versions enable_features record lock_migrations procedure_comment record_revision recorded_revision copy_grants
     endpoint_grant
     poll identity
-    invalid_topic doctor_server doctor_rights doctor_indexes
+    invalid_topic doctor_server doctor_rights catalog
 }

@@ -142,6 +142,17 @@ impl Database for Postgres {
         self.execute(query!(self.sql.requeue, &ids[..], requeue_json(messages))).await
     }
 
+    async fn confirm_no_endpoints(&self) -> Result<(), StoreError> {
+        let problem = match self.rows_for(Reader::Attempt, query!(self.sql.endpoints_hidden)).await?.pop() {
+            None => return Ok(()),
+            Some((true,)) => "row level security hides all endpoints from this role; \"outboxd doctor\" names the fix",
+            Some((false,)) => {
+                "the endpoints table has no primary key; let a restore finish, or run \"outboxd migrate\""
+            }
+        };
+        Err(StoreError::Broken(problem.into()))
+    }
+
     async fn endpoint_grant(&self) -> Result<Option<String>, StoreError> {
         Ok(self.rows(query!(self.sql.endpoint_grant)).await?.pop().map(|(grant,)| grant))
     }

@@ -1,45 +1,22 @@
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use outboxd_core::TableName;
-use sqlx::postgres::PgConnection;
+use sqlx::postgres::{PgConnection, PgTransaction};
 use sqlx::{AssertSqlSafe, Connection};
 use tokio::time::sleep;
 
 use super::adopt::{By, Odd};
 use super::driver::connector;
+use super::objects::{MIGRATIONS, REPEATABLE};
+use super::repair::{compare, install_routines};
 use super::{Statements, adopt, notices};
+use crate::objects::Comparison;
 use crate::row::VersionRow;
-use crate::schema::{Migrated, Migration, plan, record};
+use crate::schema::{Migrated, REVISION, records};
 use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
-
-const MIGRATIONS: &[Migration] = &[
-    Migration { version: 1, works_with: 1, text: include_str!("../../../../migrations/postgres/0001_outbox.sql") },
-    Migration { version: 2, works_with: 1, text: include_str!("../../../../migrations/postgres/0002_keys.sql") },
-    Migration { version: 3, works_with: 1, text: include_str!("../../../../migrations/postgres/0003_key_limits.sql") },
-    Migration { version: 4, works_with: 1, text: include_str!("../../../../migrations/postgres/0004_producers.sql") },
-    Migration {
-        version: 5,
-        works_with: 1,
-        text: include_str!("../../../../migrations/postgres/0005_checkpoints_and_records.sql"),
-    },
-    Migration {
-        version: 6,
-        works_with: 1,
-        text: include_str!("../../../../migrations/postgres/0006_producers_and_schedules.sql"),
-    },
-    Migration { version: 7, works_with: 1, text: include_str!("../../../../migrations/postgres/0007_endpoints.sql") },
-];
-
-/// Functions that work with every version of the schema and with relays of any version. Older ones are replaced without
-/// a new schema version.
-const REPEATABLE: &str = concat!(
-    include_str!("../../../../migrations/postgres/repeatable.sql"),
-    "\n",
-    include_str!("../../../../migrations/postgres/repeatable_cancel.sql"),
-    "\n",
-    include_str!("../../../../migrations/postgres/repeatable_endpoints.sql")
-);
 
 /// The longest wait for a lock in one try. A migration that alters a table waits until all others have ended their
 /// transactions, and everybody else waits behind it: a forgotten transaction of a reader would stop the producers.
@@ -51,47 +28,49 @@ const TRY_FOR: Duration = Duration::from_secs(50);
 pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
     let begun = Instant::now();
     loop {
-        let mut connection = connector(options)?.open().await?.connection;
-        refuse_old(connection.server_version_num())?;
+        let mut connection = open(options).await?;
         let migrated = apply(&mut connection, options).await;
         if migrated.is_ok() {
             notices::tell(&mut connection, options).await;
         }
         // An error while closing changes nothing: the answer is known.
         let _ = connection.close().await;
-        match migrated {
-            Err(StoreError::Locked(_)) if begun.elapsed() < TRY_FOR => sleep(PAUSE).await,
-            migrated => return migrated,
+        if !tries_again(&migrated, begun).await {
+            return migrated;
         }
     }
 }
 
+pub(super) async fn open(options: &StoreOptions) -> Result<PgConnection, StoreError> {
+    let connection = connector(options)?.open().await?.connection;
+    refuse_old(connection.server_version_num()).map(|()| connection)
+}
+
+/// Pauses and returns true if a try has met a lock, and there is time for another.
+pub(super) async fn tries_again<T>(result: &Result<T, StoreError>, begun: Instant) -> bool {
+    let tries_again = matches!(result, Err(StoreError::Locked(_))) && begun.elapsed() < TRY_FOR;
+    if tries_again {
+        sleep(PAUSE).await;
+    }
+    tries_again
+}
+
 async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<Migrated, StoreError> {
     let table = &options.table;
-    let names = Names::postgres(table);
+    let names = Names::postgres_schema(table);
     let sql = Statements::new(&names);
-    let mut transaction = connection.begin().await?;
-    let settings = format!("set local client_min_messages = warning; set local lock_timeout = '{LOCK_TIMEOUT}'");
-    sqlx::raw_sql(AssertSqlSafe(settings)).execute(&mut *transaction).await?;
-    // The lock lets one migration at a time work on a table. It belongs to the transaction, so it works behind a
-    // pooler, and a killed migration releases it.
-    sqlx::query("select pg_advisory_xact_lock(hashtextextended($1, 0))")
-        .bind(format!("outboxd migrate {table}"))
-        .persistent(false)
-        .execute(&mut *transaction)
-        .await?;
-    adopt::refuse_foreign(&mut transaction, &names).await?;
-    let plan = plan(applied(&mut transaction, &names).await?, table)?;
+    let mut transaction = begin_migration(connection, table).await?;
+    let comparison = compare(&mut transaction, table).await?;
+    let plan = comparison.plan()?;
     // A schema that is up to date needs no privilege: the relay's role may not be allowed to create.
     if plan.from == plan.to {
-        if sqlx::query_scalar(AssertSqlSafe(sql.outdated.clone()))
-            .persistent(false)
-            .fetch_one(&mut *transaction)
-            .await?
-        {
-            sqlx::raw_sql(AssertSqlSafe(names.write_into(REPEATABLE))).execute(&mut *transaction).await?;
-            transaction.commit().await?;
+        if !is_outdated(&mut transaction, &names).await? {
+            comparison.log();
+            return Ok(plan);
         }
+        install_routines(&mut transaction, table).await?;
+        compare(&mut transaction, table).await?.log();
+        transaction.commit().await?;
         return Ok(plan);
     }
     if plan.from == 0 && !options.adopts && exists(&mut transaction, &names, "{table}").await? {
@@ -102,21 +81,57 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
         _ => Vec::new(),
     };
     refuse_by_hand(&odd, &names, table)?;
-    sqlx::raw_sql(AssertSqlSafe(sql.versions.clone())).execute(&mut *transaction).await?;
+    execute(&mut transaction, sql.versions.clone()).await?;
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
-        sqlx::raw_sql(AssertSqlSafe(names.write_into(migration.text))).execute(&mut *transaction).await?;
-        let record = record(&sql.record, migration.version, migration.works_with_after(plan));
-        sqlx::raw_sql(AssertSqlSafe(record)).execute(&mut *transaction).await?;
+        execute(&mut transaction, names.write_into(migration.text)).await?;
     }
-    sqlx::raw_sql(AssertSqlSafe(names.write_into(REPEATABLE))).execute(&mut *transaction).await?;
+    record_versions(&mut transaction, &names, plan.from + 1..=plan.to, !comparison.is_recorded).await?;
+    install_routines(&mut transaction, table).await?;
     for odd in odd {
-        sqlx::raw_sql(AssertSqlSafe(names.write_into(&odd.fix))).execute(&mut *transaction).await?;
+        execute(&mut transaction, names.write_into(&odd.fix)).await?;
     }
     if plan.from == 0 {
-        sqlx::raw_sql(AssertSqlSafe(sql.repair_rows.clone())).execute(&mut *transaction).await?;
+        execute(&mut transaction, sql.repair_rows.clone()).await?;
+        comparison.log_creation();
     }
     transaction.commit().await?;
     Ok(plan)
+}
+
+/// Waits for other migrations of the table.
+pub(super) async fn begin_migration<'a>(
+    connection: &'a mut PgConnection,
+    table: &TableName,
+) -> Result<PgTransaction<'a>, StoreError> {
+    let mut transaction = connection.begin().await?;
+    let settings = format!("set local client_min_messages = warning; set local lock_timeout = '{LOCK_TIMEOUT}'");
+    execute(&mut transaction, settings).await?;
+    // The lock belongs to the transaction, so it works behind a pooler, and a killed migration releases it.
+    sqlx::query("select pg_advisory_xact_lock(hashtextextended($1, 0))")
+        .bind(format!("outboxd migrate {table}"))
+        .persistent(false)
+        .execute(&mut *transaction)
+        .await?;
+    Ok(transaction)
+}
+
+pub(super) async fn execute(connection: &mut PgConnection, statements: impl Into<Arc<str>>) -> Result<(), StoreError> {
+    Ok(sqlx::raw_sql(AssertSqlSafe(statements.into())).execute(connection).await.map(drop)?)
+}
+
+pub(super) async fn record_versions(
+    connection: &mut PgConnection,
+    names: &Names,
+    versions: RangeInclusive<i64>,
+    is_new: bool,
+) -> Result<(), StoreError> {
+    execute(connection, records(&Statements::new(names).record, MIGRATIONS, versions, is_new)).await
+}
+
+/// Whether this role can and should replace the routines.
+pub(super) async fn is_outdated(connection: &mut PgConnection, names: &Names) -> Result<bool, StoreError> {
+    let outdated = sqlx::query_scalar(AssertSqlSafe(Statements::new(names).outdated.clone()));
+    Ok(outdated.bind(i64::from(REVISION)).persistent(false).fetch_one(connection).await?)
 }
 
 /// Fails if a column of an adopted table has a meaning that only an operator can change, and names each statement that
@@ -153,7 +168,7 @@ pub(crate) async fn enable_features(options: &StoreOptions, is_enabled: bool) ->
     let index: Option<(bool,)> = super::session::ask(&mut connection, sql.endpoint_index_invalid.clone()).await?;
     // A concurrent build that was interrupted leaves an invalid index behind.
     if index == Some((true,)) {
-        let drop = names.write_into("drop index concurrently if exists {endpoint_index_qualified}");
+        let drop = names.write_into("drop index concurrently if exists {schema}.{endpoint_index}");
         sqlx::raw_sql(AssertSqlSafe(drop)).execute(&mut connection).await?;
     }
     if index != Some((false,)) {
@@ -168,7 +183,8 @@ pub(crate) async fn enable_features(options: &StoreOptions, is_enabled: bool) ->
 
 pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreError> {
     let mut connection = connector(options)?.open().await?.connection;
-    let version = version_of(&mut connection, &options.table).await;
+    let version =
+        inspect(&mut connection, &options.table).await.and_then(|found| found.plan().inspect(|_| found.log()));
     if version.is_ok() {
         notices::tell(&mut connection, options).await;
     }
@@ -176,16 +192,14 @@ pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, St
     version
 }
 
-/// Reads the schema's version on an open connection, and logs nothing.
-pub(super) async fn version_of(connection: &mut PgConnection, table: &TableName) -> Result<Migrated, StoreError> {
+/// Compares the schema on an open connection, and logs nothing.
+pub(super) async fn inspect(connection: &mut PgConnection, table: &TableName) -> Result<Comparison, StoreError> {
     refuse_old(connection.server_version_num())?;
-    let names = Names::postgres(table);
     // Behind a pooler only a transaction is served by one backend.
     let mut asked = connection.begin().await?;
-    adopt::refuse_foreign(&mut asked, &names).await?;
-    let applied = applied(&mut asked, &names).await?;
+    let comparison = compare(&mut asked, table).await?;
     asked.rollback().await?;
-    plan(applied, table)
+    Ok(comparison)
 }
 
 pub(super) async fn exists(connection: &mut PgConnection, names: &Names, table: &str) -> Result<bool, StoreError> {
@@ -210,7 +224,7 @@ pub(super) async fn applied(connection: &mut PgConnection, names: &Names) -> Res
 }
 
 pub(crate) fn print(table: &TableName) -> String {
-    let names = Names::postgres(table);
+    let names = Names::postgres_schema(table);
     let sql = Statements::new(&names);
     let migrations = crate::schema::print(&names, &sql.versions, &sql.record, MIGRATIONS);
     format!("{migrations}\n{}", names.write_into(REPEATABLE))

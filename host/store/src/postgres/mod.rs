@@ -14,8 +14,10 @@ mod driver;
 mod effects;
 mod migrate;
 mod notices;
+mod objects;
 mod outbox;
 mod past_refused;
+mod repair;
 mod session;
 mod settings;
 mod shared;
@@ -29,6 +31,7 @@ pub(crate) use connect::Postgres;
 pub(crate) use doctor::examine;
 pub(crate) use driver::{addresses, connector};
 pub(crate) use migrate::{LOCK_TIMEOUT, check_version, enable_features, migrate, print};
+pub(crate) use repair::repair;
 pub(crate) use shared::Shared;
 
 crate::statement::statements! {
@@ -42,9 +45,9 @@ crate::statement::statements! {
     sleepers wake_sleepers held_first_attempts
     requeue requeue_checkpoints
     versions enable_features record
-    endpoint_grant endpoint_index endpoint_index_invalid
+    endpoint_grant endpoints_hidden endpoint_index endpoint_index_invalid
     vacuum vacuum_pages
-    columns outdated row_security sequence doctor_server doctor_table oldest_snapshot
+    columns catalog routine_settings outdated row_security sequence doctor_server doctor_table oldest_snapshot
 }
 
 impl Statements {

@@ -6,10 +6,12 @@ use sqlx::postgres::{PgConnection, PgSslMode};
 use sqlx::{AssertSqlSafe, Connection as _};
 use tracing::warn;
 
+use super::objects::OBJECTS;
 use super::{Statements, adopt, citus};
 use crate::connector::Driver;
 use crate::doctor::{Finding, Verdict};
 use crate::from_row::from_row;
+use crate::objects::Kind;
 use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
@@ -62,7 +64,9 @@ from_row! {
 /// Answers nothing if this role sees all rows of our tables.
 pub(super) async fn row_security(connection: &mut PgConnection, names: &Names) -> Result<Option<Finding>, StoreError> {
     let sql = AssertSqlSafe(Statements::new(names).row_security.clone());
-    let guarded: Vec<Guarded> = sqlx::query_as(sql).persistent(false).fetch_all(connection).await?;
+    let tables = OBJECTS.iter().filter(|object| object.kind == Kind::Table);
+    let tables = Vec::from_iter(tables.map(|table| names.write_into(&table.name).to_string()));
+    let guarded: Vec<Guarded> = sqlx::query_as(sql).bind(tables).persistent(false).fetch_all(connection).await?;
     Ok(hidden(&guarded))
 }
 
@@ -89,7 +93,7 @@ fn hidden(guarded: &[Guarded]) -> Option<Finding> {
         true => Finding::warn(
             ROW_SECURITY,
             format!(
-                "policies choose which rows of {} role {role} sees; a message that it does not see is never delivered",
+                "policies choose which rows of {} role {role} sees; a message or an endpoint that it does not see is skipped",
                 some.join(", ")
             ),
             "make sure that a policy shows it all rows, with \"using (true)\"",

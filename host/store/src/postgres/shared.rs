@@ -11,8 +11,8 @@ use tracing::{Instrument as _, Span};
 
 use super::connect::{Group, Parts};
 use super::driver::{PgConnector, connector, listen_connector};
-use super::migrate::version_of;
-use super::session::{self, shared_opener};
+use super::migrate::{inspect, is_outdated};
+use super::session::shared_opener;
 use super::settings::{Purpose, switch_to};
 use super::shared_listener::SharedListener;
 use super::vacuum::Vacuum;
@@ -195,16 +195,18 @@ async fn unchanged_version(
     let mut transaction = connection.begin().await?;
     let limit = format!("set local lock_timeout = {}", milliseconds(options.lock_timeout));
     sqlx::raw_sql(AssertSqlSafe(limit)).execute(&mut *transaction).await?;
-    let version = version_of(&mut transaction, &options.table).await;
-    transaction.rollback().await?;
-    let version = version?;
-    if prepare == Prepare::Migrate {
-        let outdated = Statements::new(&Names::postgres(&options.table)).outdated.clone();
-        if version.from < version.to || session::ask::<(bool,)>(connection, outdated).await? == Some((true,)) {
-            return Ok(None);
-        }
+    let inspected = async {
+        let comparison = inspect(&mut transaction, &options.table).await?;
+        let (version, names) = (comparison.plan()?, Names::postgres(&options.table));
+        let migrates =
+            prepare == Prepare::Migrate && (version.from < version.to || is_outdated(&mut transaction, &names).await?);
+        Ok::<_, StoreError>((!migrates).then_some((version, comparison)))
     }
+    .await;
+    transaction.rollback().await?;
+    let Some((version, comparison)) = inspected? else { return Ok(None) };
     let version = require_version_min(version, options)?;
+    comparison.log();
     notices::tell(connection, options).await;
     Ok(Some(version))
 }

@@ -198,14 +198,22 @@ impl Servers {
     ) -> Result<(Store, Migrated), StoreError> {
         let entry = self.entry(options)?;
         entry.database.responds(options.give_up_after()).await?;
-        let mut turn = entry.database.budget().opens.acquire().await;
+        let turn = entry.database.budget().opens.acquire().await;
         let store = self.join_as(name, &entry, options).await?;
+        drop(turn);
+        Ok((store, self.prepare(options, prepare).await?))
+    }
+
+    /// Checks or migrates the schema of an outbox that is open.
+    pub async fn prepare(&self, options: &StoreOptions, prepare: Prepare) -> Result<Migrated, StoreError> {
+        let entry = self.entry(options)?;
+        let mut turn = entry.database.budget().opens.acquire().await;
         let (mut impatient, started) = (options.clone(), Instant::now());
         let lock_timeout = std::mem::replace(entry.database.lock_timeout(&mut impatient), OPEN_LOCK_TIMEOUT);
         loop {
             let tried_at = Instant::now();
             match entry.database.prepared(&impatient, prepare).await {
-                Ok(Some(migrated)) => return Ok((store, migrated)),
+                Ok(Some(migrated)) => return Ok(migrated),
                 Ok(None) => break,
                 // SQLite reports a lock as `Unavailable`.
                 Err(StoreError::Locked(_) | StoreError::Unavailable(_))
@@ -218,8 +226,7 @@ impl Servers {
         drop(turn);
         let _turn = entry.database.budget().migrations.acquire().await;
         let _slot = entry.database.vacancy(Class::Migrate).await;
-        let migrated = crate::migrate(options).await?;
-        Ok((store, migrated))
+        crate::migrate(options).await
     }
 
     async fn join(&self, entry: &Arc<Entry>, options: &StoreOptions) -> Result<(Store, Arc<Member>), StoreError> {

@@ -8,8 +8,8 @@ use sqlx::{AssertSqlSafe, ConnectOptions, Connection};
 
 use super::Statements;
 use super::connect::parse;
-use super::migrate::version_of;
-use crate::doctor::{Finding, Verdict, clock, indexes, schema};
+use super::repair::compare;
+use crate::doctor::{Finding, clock, compared};
 use crate::statement::Names;
 use crate::{SqliteSynchronous, StoreError, StoreOptions};
 
@@ -69,18 +69,7 @@ async fn look(
     });
     findings.push(writable(connection).await);
     findings.push(backlog(file));
-    let version = schema(version_of(connection, &options.table).await);
-    let is_there = version.verdict == Verdict::Ok;
-    findings.push(version);
-    if is_there {
-        let there: Vec<(String,)> = sqlx::query_as(AssertSqlSafe(sql.doctor_table.clone()))
-            .bind(options.table.table())
-            .fetch_all(&mut *connection)
-            .await?;
-        let own = ["due", "dedup", "delivered", "dead", "waiting", "held"].map(|part| options.table.derived(part));
-        let missing: Vec<String> = own.into_iter().filter(|name| !there.iter().any(|(there,)| there == name)).collect();
-        findings.push(indexes(&missing));
-    }
+    findings.extend(compared(compare(connection, &options.table).await));
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! Schema migrations for SQLite.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use outboxd_core::TableName;
@@ -8,12 +9,13 @@ use sqlx::{AssertSqlSafe, ConnectOptions, Connection};
 
 use super::Statements;
 use super::connect::parse;
+use super::repair::compare;
 use crate::row::VersionRow;
-use crate::schema::{Migrated, Migration, plan, record};
+use crate::schema::{Migrated, Migration, REVISION, records};
 use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
-const MIGRATIONS: &[Migration] = &[
+pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 1, works_with: 1, text: include_str!("../../../../migrations/sqlite/0001_outbox.sql") },
     Migration { version: 2, works_with: 1, text: include_str!("../../../../migrations/sqlite/0002_keys.sql") },
     Migration { version: 3, works_with: 1, text: include_str!("../../../../migrations/sqlite/0003_key_limits.sql") },
@@ -32,14 +34,13 @@ const MIGRATIONS: &[Migration] = &[
 ];
 
 /// The objects that hold no data. Older ones are replaced without a new schema version.
-const REPEATABLE: &str = concat!(
+pub(super) const REPEATABLE: &str = concat!(
+    include_str!("../../../../migrations/sqlite/repeatable_publish.sql"),
+    "\n",
     include_str!("../../../../migrations/sqlite/repeatable_cancel.sql"),
     "\n",
     include_str!("../../../../migrations/sqlite/repeatable_endpoints.sql")
 );
-
-/// The number in the comment of the trigger for endpoints.
-const REVISION: i64 = 2;
 
 /// The oldest safe library: in earlier versions two connections that reset the WAL at once could lose a commit.
 const LIBRARY_MIN: (u32, u32, u32) = (3, 51, 3);
@@ -54,19 +55,21 @@ pub(crate) async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreErr
 
 async fn apply(connection: &mut SqliteConnection, options: &StoreOptions) -> Result<Migrated, StoreError> {
     let table = &options.table;
-    check_library(connection).await?;
     let names = Names::sqlite(table).map_err(StoreError::Broken)?;
     let sql = Statements::new(&names);
     // The lock lets one migration at a time work; the others wait.
     let mut transaction = connection.begin_with("begin immediate").await?;
-    refuse_foreign(&mut transaction, table, OWN).await?;
-    let plan = plan(applied(&mut transaction, table, sql.applied.clone()).await?, table)?;
+    let comparison = compare(&mut transaction, table).await?;
+    let plan = comparison.plan()?;
     if plan.from == plan.to {
         let outdated = sqlx::query_scalar(AssertSqlSafe(sql.outdated.clone())).bind(table.derived("on_endpoint_call"));
-        if outdated.bind(REVISION).fetch_one(&mut *transaction).await? {
-            sqlx::raw_sql(AssertSqlSafe(names.write_into(REPEATABLE))).execute(&mut *transaction).await?;
-            transaction.commit().await?;
+        if !outdated.bind(REVISION).fetch_one(&mut *transaction).await? {
+            comparison.log();
+            return Ok(plan);
         }
+        execute(&mut transaction, names.write_into(REPEATABLE)).await?;
+        compare(&mut transaction, table).await?.log();
+        transaction.commit().await?;
         return Ok(plan);
     }
     refuse_foreign(&mut transaction, table, &[("endpoints", &["previous_secret_expires_at"])]).await?;
@@ -77,18 +80,34 @@ async fn apply(connection: &mut SqliteConnection, options: &StoreOptions) -> Res
         }
         refuse_foreign(&mut transaction, table, MESSAGES).await?;
     }
-    sqlx::raw_sql(AssertSqlSafe(sql.versions.clone())).execute(&mut *transaction).await?;
+    execute(&mut transaction, sql.versions.clone()).await?;
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
-        sqlx::raw_sql(AssertSqlSafe(names.write_into(migration.text))).execute(&mut *transaction).await?;
-        let record = record(&sql.record, migration.version, migration.works_with_after(plan));
-        sqlx::raw_sql(AssertSqlSafe(record)).execute(&mut *transaction).await?;
+        execute(&mut transaction, names.write_into(migration.text)).await?;
     }
-    sqlx::raw_sql(AssertSqlSafe(names.write_into(REPEATABLE))).execute(&mut *transaction).await?;
-    if plan.from == 0 {
-        sqlx::raw_sql(AssertSqlSafe(sql.endpoint_index.clone())).execute(&mut *transaction).await?;
+    record_versions(&mut transaction, &names, plan.from + 1..=plan.to, !comparison.is_recorded).await?;
+    execute(&mut transaction, names.write_into(REPEATABLE)).await?;
+    if !comparison.is_recorded {
+        execute(&mut transaction, sql.endpoint_index.clone()).await?;
+        comparison.log_creation();
     }
     transaction.commit().await?;
     Ok(plan)
+}
+
+pub(super) async fn execute(
+    connection: &mut SqliteConnection,
+    statements: impl Into<Arc<str>>,
+) -> Result<(), StoreError> {
+    Ok(sqlx::raw_sql(AssertSqlSafe(statements.into())).execute(connection).await.map(drop)?)
+}
+
+pub(super) async fn record_versions(
+    connection: &mut SqliteConnection,
+    names: &Names,
+    versions: RangeInclusive<i64>,
+    is_new: bool,
+) -> Result<(), StoreError> {
+    execute(connection, records(&Statements::new(names).record, MIGRATIONS, versions, is_new)).await
 }
 
 pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), StoreError> {
@@ -102,17 +121,9 @@ pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), StoreE
 
 pub(crate) async fn check_version(options: &StoreOptions) -> Result<Migrated, StoreError> {
     let mut connection = parse(options)?.connect().await?;
-    let version = version_of(&mut connection, &options.table).await;
+    let comparison = compare(&mut connection, &options.table).await;
     let _ = connection.close().await;
-    version
-}
-
-/// Reads the schema's version on an open connection, and changes nothing.
-pub(super) async fn version_of(connection: &mut SqliteConnection, table: &TableName) -> Result<Migrated, StoreError> {
-    let names = Names::sqlite(table).map_err(StoreError::Broken)?;
-    check_library(connection).await?;
-    refuse_foreign(connection, table, OWN).await?;
-    plan(applied(connection, table, Statements::new(&names).applied.clone()).await?, table)
+    comparison.and_then(|found| found.plan().inspect(|_| found.log()))
 }
 
 /// The columns that identify outboxd's tables, by the suffix of the table's name.
@@ -162,11 +173,14 @@ async fn check_library(connection: &mut SqliteConnection) -> Result<(), StoreErr
 }
 
 /// Reads the bookkeeping table, if it exists.
-async fn applied(
+pub(super) async fn applied(
     connection: &mut SqliteConnection,
     table: &TableName,
-    sql: Arc<str>,
+    names: &Names,
 ) -> Result<Option<VersionRow>, StoreError> {
+    check_library(connection).await?;
+    refuse_foreign(connection, table, OWN).await?;
+    let sql = Statements::new(names).applied.clone();
     let found: (bool,) = sqlx::query_as(
         "select exists (select 1 from main.sqlite_schema where type = 'table' and name = ?1 collate nocase)",
     )

@@ -7,6 +7,7 @@ mod effects;
 mod file;
 mod migrate;
 mod outbox;
+mod repair;
 mod shared;
 mod turns;
 mod wake;
@@ -14,6 +15,7 @@ mod wake;
 pub(crate) use connect::Sqlite;
 pub(crate) use doctor::examine;
 pub(crate) use migrate::{check_version, enable_features, migrate, print};
+pub(crate) use repair::repair;
 pub(crate) use shared::{Files, Shared};
 
 crate::statement::statements! {
@@ -28,5 +30,5 @@ crate::statement::statements! {
     requeue requeue_checkpoints
     versions enable_features record
     endpoint_index
-    columns outdated doctor_server doctor_table
+    columns catalog outdated doctor_server
 }

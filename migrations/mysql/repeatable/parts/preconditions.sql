@@ -6,7 +6,7 @@ begin
         savepoint outboxd_publish;
         release savepoint outboxd_publish;
         -- A subquery in `if` would lock the rows that it reads.
-        select count(*) > 0 into is_enabled from {versions} where works_with >= 6;
+        select coalesce(max(works_with), 6) >= 6 into is_enabled from {versions} where version > 0;
         if not is_enabled then
             signal sqlstate '55000' set message_text =
                 'cancel and replace are not enabled: stop all older relays, then run "outboxd migrate --enable-features"';

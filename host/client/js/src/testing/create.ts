@@ -36,7 +36,8 @@ async function isCreated(adapter: Adapter, table: string): Promise<boolean> {
     return false;
   }
   const versions = await adapter.query(`select 1 from ${qualifiedName(adapter.database, table, 'versions')}`, []);
-  if (columns(versions).length === 0) return false;
+  // A test suite may have emptied it. Only SQLite's statements cannot run twice, and they commit together.
+  if (columns(versions).length === 0) return adapter.database === 'sqlite' && hasMessages;
   if (!(await exists(adapter, table, ''))) throw incomplete('versions', '');
   return true;
 }
@@ -70,7 +71,7 @@ async function createOnSqlite(adapter: Adapter, table: string, [first, ...others
   }
 }
 
-async function exists({ database, query }: Adapter, table: string, suffix: string): Promise<boolean> {
+export async function exists({ database, query }: Adapter, table: string, suffix: string): Promise<boolean> {
   // On PostgreSQL, an error would abort an open transaction.
   if (database === 'postgres') return columns(await query(findTable(table, suffix), [])).length > 0;
   try {

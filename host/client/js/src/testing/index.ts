@@ -31,7 +31,7 @@ export async function createOutbox(connection: Connection, options: TableOptions
   await create(adapterOf(connection), options.table ?? 'outbox');
 }
 
-/** Deletes all messages. */
+/** Deletes all messages and endpoints. */
 export async function clearOutbox(connection: Connection, options: TableOptions = {}): Promise<void> {
   checkOptions('clearOutbox', options, ['table']);
   const { table = 'outbox' } = options;

@@ -4,6 +4,7 @@ import { CONTENT_TYPE_HEADER, decodeBinary } from '../binary.js';
 import { uuidOfHex } from '../ids.js';
 import { columns } from '../rows.js';
 import { type Database, qualifiedName } from '../table.js';
+import { exists } from './create.js';
 
 /** A message in the outbox. */
 export interface Message {
@@ -76,8 +77,10 @@ export async function read({ database, query }: Adapter, table: string): Promise
   });
 }
 
-export async function clear({ database, query, run }: Adapter, table: string): Promise<void> {
-  await (run ?? query)(`delete from ${qualifiedName(database, table)}`, []);
+export async function clear(adapter: Adapter, table: string): Promise<void> {
+  const empty = (suffix: string) => (adapter.run ?? adapter.query)(`delete from ${qualifiedName(adapter.database, table, suffix)}`, []);
+  await empty('');
+  if (await exists(adapter, table, 'endpoints')) await empty('endpoints');
 }
 
 function fromHex(hex: string): string {

@@ -1,9 +1,11 @@
 """Django's connections."""
 
+import warnings
 from typing import TYPE_CHECKING
 
 from ..errors import no_transaction, quoted, transaction_ended
 from ..flow import Operation, Result, Rows, run
+from ..payload import caller_level
 from ..statements import PERCENT
 from . import mysql, sqlite
 
@@ -14,6 +16,9 @@ if TYPE_CHECKING:
 def on_connection(connection: "BaseDatabaseWrapper", plan: Operation[Result]) -> Result:
     if not connection.in_atomic_block and connection.get_autocommit():
         raise no_transaction(_where(connection.alias))
+    if _is_only_in_test_case(connection):
+        warning = f"only TestCase's own transaction is open, so this fails in production: {no_transaction(_where(connection.alias))}"
+        warnings.warn(warning, RuntimeWarning, stacklevel=caller_level())
 
     if connection.vendor == "sqlite" and sqlite.is_autocommit(connection.connection):
         raise transaction_ended()
@@ -31,10 +36,16 @@ def on_connection(connection: "BaseDatabaseWrapper", plan: Operation[Result]) ->
         return run(flow, execute)
 
 
+def _is_only_in_test_case(connection: "BaseDatabaseWrapper") -> bool:
+    """Django marks the blocks that wrap a test, and ignores them in the same way for `atomic(durable=True)`."""
+    blocks: list[object] = getattr(connection, "atomic_blocks", [])
+    return bool(blocks) and connection.settings_dict["AUTOCOMMIT"] and all(getattr(each, "_from_testcase", False) for each in blocks)
+
+
 def _where(alias: str) -> str:
     """Where to publish. With database routers, the caller's transaction may be on another connection."""
     from django.db import connections
 
     atomic = "transaction.atomic()" if alias == "default" else f"transaction.atomic(using={quoted(alias)})"
-    others = [f"connections[{quoted(each.alias)}]" for each in connections.all() if each.in_atomic_block]
+    others = [f"connections[{quoted(each.alias)}]" for each in connections.all() if each.in_atomic_block and not _is_only_in_test_case(each)]
     return f'inside "with {atomic}:"' + (f", or pass {' or '.join(others)}, which is in one" if others else "")

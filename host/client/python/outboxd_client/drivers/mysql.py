@@ -93,12 +93,18 @@ def _was_in_transaction(connection: Any) -> bool | None:
 
 
 def _follows_deadlock(connection: Any) -> Steps[bool]:
-    """Whether the previous statement failed with a deadlock. On MariaDB, a later select that uses no table looks the same."""
-    # MariaDB keeps an error until a statement uses a table, even past a rollback. `row_count()` is 0 after a rollback.
-    if "MariaDB" in getattr(connection, "get_server_info", str)():
-        [(may_have_failed,)] = yield "select row_count() < 0 and not @@in_transaction", ()
-        if not int(may_have_failed):
-            return False
+    """Whether the previous statement failed with a deadlock. MariaDB keeps an error until a statement uses a table, even past a rollback."""
+    if "MariaDB" not in getattr(connection, "get_server_info", str)():
+        return (yield from _has_deadlock_error())
+    if connection.field_count():
+        # The previous statement was a select. It cost nothing if it used no table, as in a pool's ping.
+        return (yield from _has_deadlock_error()) and float((yield "show session status like 'Last_query_cost'", ())[0][1]) > 0
+    # `row_count()` is 0 after a rollback.
+    [(may_have_failed,)] = yield "select row_count() < 0 and not @@in_transaction", ()
+    return bool(int(may_have_failed)) and (yield from _has_deadlock_error())
+
+
+def _has_deadlock_error() -> Steps[bool]:
     return any(int(code) == mysql.ER_LOCK_DEADLOCK for _, code, _ in (yield "show errors", ()))
 
 

@@ -22,7 +22,7 @@ def create_outbox(connection: object, *, table: str = "outbox") -> None:
 
 
 def clear_outbox(connection: object, *, table: str = "outbox") -> None:
-    """Deletes all messages."""
+    """Deletes all messages and endpoints."""
     connections.run(connection, table, operations.clear)
 
 

@@ -53,6 +53,8 @@ def create(database: str, table: str) -> Steps[None]:
 def clear(database: str, table: str) -> Steps[None]:
     def steps() -> Steps[None]:
         yield f"delete from {qualified_name(database, table)}", ()
+        if (yield from _exists(database, table, "endpoints")):
+            yield f"delete from {qualified_name(database, table, 'endpoints')}", ()
 
     return on_table(table, steps())
 

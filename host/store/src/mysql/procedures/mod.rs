@@ -80,8 +80,6 @@ pub(super) async fn install(
             Condition::Current => continue,
             _ if is_mariadb => script.create(),
             Condition::Missing | Condition::Hidden => script.create(),
-            // There is no older revision to replace.
-            Condition::Unrecorded if !procedure.has_changed => script.create(),
             Condition::Outdated | Condition::Unrecorded if !drop_revokes => script.replace(),
             Condition::Outdated | Condition::Unrecorded | Condition::Interrupted => script.replace_keeping_grants(),
         };
@@ -122,7 +120,7 @@ pub(super) async fn install(
 }
 
 /// Runs statements on a writable server, and returns the server's error if it rejects one.
-async fn attempt(session: &mut Session<'_>, statements: Sql) -> Result<Option<StoreError>, StoreError> {
+pub(super) async fn attempt(session: &mut Session<'_>, statements: Sql) -> Result<Option<StoreError>, StoreError> {
     session.require_writable();
     match session.change(statements).await {
         Err(error) if answer(&error).is_none() => Err(error.into()),
@@ -153,5 +151,5 @@ async fn revision(session: &mut Session<'_>, table: &TableName, name: &str) -> s
 }
 
 async fn is_recorded(session: &mut Session<'_>, procedure: &Procedure) -> sqlx::Result<bool> {
-    Ok(!session.rows::<()>(fill!(session.sql.recorded_revision, procedure.recorded_with().revision)).await?.is_empty())
+    Ok(!session.rows::<()>(fill!(session.sql.recorded_revision, procedure.revision)).await?.is_empty())
 }

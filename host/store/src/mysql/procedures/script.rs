@@ -1,5 +1,7 @@
 //! The statements that create and replace a procedure. `outboxd migrate` runs the same ones that it prints.
 
+use std::sync::Arc;
+
 use outboxd_core::TableName;
 
 use crate::mysql::Statements;
@@ -12,91 +14,34 @@ pub(super) struct Procedure {
     suffix: &'static str,
     /// The number in its comment. A new or changed procedure takes the next number that no procedure has had.
     pub(super) revision: u32,
-    /// Whether an older revision was released.
-    pub(super) has_changed: bool,
     definition: &'static str,
 }
 
-pub(super) const PROCEDURES: &[Procedure] = &[
-    Procedure {
-        suffix: "publish_with",
-        revision: 2,
-        has_changed: true,
-        definition: include_str!("../../../../../migrations/mysql/repeatable/publish_with.sql"),
-    },
-    Procedure {
-        suffix: "publish",
-        revision: 1,
-        has_changed: false,
-        definition: include_str!("../../../../../migrations/mysql/repeatable/publish.sql"),
-    },
-    Procedure {
-        suffix: "cancel",
-        revision: 14,
-        has_changed: true,
-        definition: include_str!("../../../../../migrations/mysql/repeatable/cancel.sql"),
-    },
-    Procedure {
-        suffix: "cancel_id",
-        revision: 15,
-        has_changed: true,
-        definition: include_str!("../../../../../migrations/mysql/repeatable/cancel_id.sql"),
-    },
-    Procedure {
-        suffix: "replace",
-        revision: 16,
-        has_changed: true,
-        definition: include_str!("../../../../../migrations/mysql/repeatable/replace.sql"),
-    },
-    Procedure {
-        suffix: "publish_binary",
-        revision: 6,
-        has_changed: false,
-        definition: include_str!("../../../../../migrations/mysql/repeatable/publish_binary.sql"),
-    },
-    Procedure {
-        suffix: "endpoint_add",
-        revision: 7,
-        has_changed: false,
-        definition: include_str!("../../../../../migrations/mysql/repeatable/endpoint_add.sql"),
-    },
-    Procedure {
-        suffix: "endpoint_update",
-        revision: 8,
-        has_changed: false,
-        definition: include_str!("../../../../../migrations/mysql/repeatable/endpoint_update.sql"),
-    },
-    Procedure {
-        suffix: "endpoint_rotate",
-        revision: 9,
-        has_changed: false,
-        definition: include_str!("../../../../../migrations/mysql/repeatable/endpoint_rotate.sql"),
-    },
-    Procedure {
-        suffix: "endpoint_disable",
-        revision: 10,
-        has_changed: false,
-        definition: include_str!("../../../../../migrations/mysql/repeatable/endpoint_disable.sql"),
-    },
-    Procedure {
-        suffix: "endpoint_enable",
-        revision: 11,
-        has_changed: false,
-        definition: include_str!("../../../../../migrations/mysql/repeatable/endpoint_enable.sql"),
-    },
-    Procedure {
-        suffix: "endpoint_delete",
-        revision: 12,
-        has_changed: false,
-        definition: include_str!("../../../../../migrations/mysql/repeatable/endpoint_delete.sql"),
-    },
-    Procedure {
-        suffix: "endpoint_test",
-        revision: 13,
-        has_changed: false,
-        definition: include_str!("../../../../../migrations/mysql/repeatable/endpoint_test.sql"),
-    },
-];
+macro_rules! procedures {
+    ($($suffix:ident $revision:literal)*) => {
+        &[$(Procedure {
+            suffix: stringify!($suffix),
+            revision: $revision,
+            definition: include_str!(concat!("../../../../../migrations/mysql/repeatable/", stringify!($suffix), ".sql")),
+        }),*]
+    };
+}
+
+pub(super) const PROCEDURES: &[Procedure] = procedures! {
+    publish_with 17
+    publish 18
+    cancel 14
+    cancel_id 15
+    replace 16
+    publish_binary 19
+    endpoint_add 20
+    endpoint_update 21
+    endpoint_rotate 22
+    endpoint_disable 23
+    endpoint_enable 24
+    endpoint_delete 25
+    endpoint_test 26
+};
 
 /// The privileges on a procedure, as `mysql.procs_priv` and as a grant statement name them.
 const PRIVILEGES: [(&str, &str); 3] =
@@ -107,9 +52,8 @@ impl Procedure {
         table.derived(self.suffix)
     }
 
-    /// The procedure whose recorded revision vouches for this one. Revision 1 was never recorded.
-    pub(super) fn recorded_with(&self) -> &Procedure {
-        if self.revision == 1 { &PROCEDURES[0] } else { self }
+    fn definition(&self, table: &TableName) -> Arc<str> {
+        Names::mysql_procedure(table, &self.name(table)).write_into(self.definition)
     }
 
     /// The name of the empty procedure that holds this one's grants during a replacement.
@@ -132,7 +76,7 @@ impl<'a> Script<'a> {
 
     /// Creates the procedure. If it exists, MariaDB replaces it and keeps its grants, and MySQL changes nothing.
     pub(super) fn create(&self) -> Sql {
-        fill!(Names::mysql(self.table).write_into(self.procedure.definition.trim_end_matches([';', '\n'])))
+        fill!(self.procedure.definition(self.table).trim_end_matches([';', '\n']))
     }
 
     /// Drops and creates the procedure, which revokes its grants unless `automatic_sp_privileges` is off.
@@ -184,19 +128,16 @@ pub(super) fn comment_of(sql: &Statements, table: &TableName, name: &str) -> Sql
 
 /// Records a procedure's revision if it is installed.
 pub(super) fn record(sql: &Statements, table: &TableName, procedure: &Procedure) -> Sql {
-    let procedure = procedure.recorded_with();
     fill!(sql.record_revision, comment_of(sql, table, &procedure.name(table)), procedure.revision)
 }
 
 /// The statements that record the revisions of all procedures.
 pub(in crate::mysql) fn records(sql: &Statements, table: &TableName) -> String {
-    let recorded = PROCEDURES.iter().filter(|procedure| procedure.revision > 1);
-    recorded.map(|procedure| format!("{};\n", record(sql, table, procedure))).collect()
+    PROCEDURES.iter().map(|procedure| format!("{};\n", record(sql, table, procedure))).collect()
 }
 
-/// The definitions of all procedures, with their `{braces}`.
-pub(in crate::mysql) fn definitions() -> String {
-    PROCEDURES.iter().map(|procedure| procedure.definition).collect::<Vec<_>>().join("\n")
+pub(in crate::mysql) fn definitions(table: &TableName) -> String {
+    PROCEDURES.iter().map(|procedure| procedure.definition(table)).collect::<Vec<_>>().join("\n")
 }
 
 /// Adapts statements to the `mysql` and `mariadb` programs, which would end a procedure at its first semicolon. A procedure

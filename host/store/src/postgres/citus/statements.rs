@@ -54,7 +54,6 @@ pub(super) fn names(table: &TableName) -> Names {
     for part in ["tenant_key", "lock_shard", "tenant_in", "insert", "publish_for", "publish_citus", "unsupported"] {
         names.set(part, qualified(table, &table.derived(part)));
     }
-    names.set("lock_shard_literal", literal(&qualified(table, &table.derived("lock_shard"))));
     names.set("last_index", quoted(&table.derived("last")));
     names
 }
@@ -79,16 +78,14 @@ fn names_in(table: &TableName, shard: &Shard) -> Names {
     // Producers cannot cancel.
     names.set("not_cancelled", "true");
     names.set_fragment("any_tenant", "(select tenant from {table} limit 1), {tenant_in}({shard})");
-    for (part, part_literal, name, id) in [
-        ("table", "table_literal", table.table().to_owned(), shard.id),
-        ("keys", "keys_literal", table.derived("keys"), shard.keys),
-        ("interventions", "interventions_literal", table.derived("interventions"), shard.interventions),
-        ("tallies", "tallies_literal", table.derived("tallies"), shard.tallies),
-        ("control", "control_literal", table.derived("control"), shard.control),
+    for (part, name, id) in [
+        ("table", table.table().to_owned(), shard.id),
+        ("keys", table.derived("keys"), shard.keys),
+        ("interventions", table.derived("interventions"), shard.interventions),
+        ("tallies", table.derived("tallies"), shard.tallies),
+        ("control", table.derived("control"), shard.control),
     ] {
-        let name = qualified(table, &format!("{name}_{id}"));
-        names.set(part_literal, literal(&name));
-        names.set(part, name);
+        names.set(part, qualified(table, &format!("{name}_{id}")));
     }
     SLOTS.into_iter().for_each(|(slot, _, on_shard)| names.set_fragment(slot, on_shard));
     // A new `seq` must exceed those of its key, as in the migration's insert function.

@@ -12,12 +12,14 @@ use tokio::time::timeout;
 
 use super::Statements;
 use super::driver::{PgConnector, connector, direct_connector};
-use super::migrate::version_of;
+use super::migrate::inspect;
+use super::objects::OBJECTS;
 use super::settings::{Purpose, settings};
 use super::{citus, notices, session};
 use crate::connector::Opened;
-use crate::doctor::{Finding, GRANTS, Verdict, clock, indexes, schema};
+use crate::doctor::{Finding, GRANTS, Verdict, clock, compared, shard_indexes};
 use crate::from_row::from_row;
+use crate::objects::Kind;
 use crate::statement::Names;
 use crate::{Pooler, SnapshotHolder, StoreError, StoreOptions};
 
@@ -138,10 +140,17 @@ async fn look(
     findings.push(judge::notify_queue(&server));
     findings.push(probes::listener(connection, options, server.listeners).await);
 
-    findings.push(schema(within(version_of(connection, &options.table)).await));
+    let mut compared = compared(within(inspect(connection, &options.table)).await).into_iter();
+    findings.extend(compared.next());
     findings.extend(within(notices::look(connection, options)).await.unwrap_or_default());
-    let own: Vec<String> =
-        ["due", "dedup", "delivered", "dead", "waiting", "held"].map(|part| options.table.derived(part)).into();
+    let (own, unquoted) = (
+        OBJECTS.iter().filter(|one| one.kind == Kind::Index && one.table == "{table}"),
+        Names::unquoted(&options.table),
+    );
+    let own = own
+        .filter(|one| one.name != "{endpoint_index}")
+        .map(|one| unquoted.write_into(&one.name).to_string())
+        .collect();
     let own = match &options.shard {
         Some(shard) => citus::statements::indexes(&options.table, shard, own),
         None => own,
@@ -161,7 +170,11 @@ async fn look(
             if let Ok(Some((given, highest))) = within(session::ask(connection, sql.sequence.clone())).await {
                 findings.push(judge::sequence(given, highest, &names.write_into("{seq}")));
             }
-            findings.push(indexes(&table.missing_indexes));
+            findings.extend(if options.shard.is_some() {
+                Some(shard_indexes(&table.missing_indexes))
+            } else {
+                compared.next()
+            });
             findings.push(judge::unused(&table));
             let relays = match direct_connector(options)? {
                 None => Vacuums::NoWay,

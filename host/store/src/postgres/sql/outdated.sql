@@ -1,5 +1,5 @@
 -- Whether the wake function is from an earlier outboxd, which its text tells, or its sequence is unlogged, or the
--- other functions have an earlier revision, and this role may replace them.
+-- other functions have a revision before $1, and this role may replace them.
 select exists (
     select
     from pg_proc as p
@@ -7,7 +7,7 @@ select exists (
         and (
             p.prosrc not like '%pg_notification_queue_usage%'
             or (select c.relpersistence from pg_class as c where c.oid = to_regclass({asleep_literal})) = 'u'
-            or coalesce(substring(obj_description(to_regclass({endpoint_deliveries_literal}), 'pg_class') from '^outboxd revision ([0-9]+)$')::integer, 0) < 2
+            or coalesce(substring(obj_description(to_regclass({endpoint_deliveries_literal}), 'pg_class') from '^outboxd revision ([0-9]+)$')::integer, 0) < $1
         )
         and pg_has_role(p.proowner, 'usage')
         and has_schema_privilege(p.pronamespace, 'create')

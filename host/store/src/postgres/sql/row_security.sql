@@ -1,4 +1,4 @@
--- The tables in which row level security filters this role's rows, and whether a policy shows it any.
+-- Those of the tables $1 in which row level security filters this role's rows, and whether a policy shows it any.
 select
     c.oid::regclass::text as name,
     exists (
@@ -10,7 +10,7 @@ select
             and exists (select from unnest(p.polroles) as r (role) where case when r.role = 0 then true else pg_has_role(r.role, 'usage') end)
     ) as is_shown,
     quote_ident(current_user) as role
-from unnest(array[{table_literal}, {control_literal}, {keys_literal}, {sleepers_literal}, {versions_literal}]) as ours (name)
+from unnest($1::text[]) as ours (name)
 join pg_class as c on c.oid = to_regclass(ours.name)
 where row_security_active(c.oid)
 order by c.oid

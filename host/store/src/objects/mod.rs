@@ -1,0 +1,212 @@
+//! The objects that an outbox consists of. The list is read from the migrations, so it can't disagree with them.
+//!
+//! Other tools clone, dump, empty and edit the application's database, so the version row alone proves nothing. A relay's start,
+//! `doctor` and `migrate` all use the [`Comparison`] of this list with the database's catalog.
+
+mod comparison;
+
+pub(crate) use comparison::{Comparison, Found, Problem};
+
+/// What quotes the body of a routine on PostgreSQL.
+const BODY_QUOTE: &str = "$outboxd_body$";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Table,
+    Sequence,
+    Column,
+    PrimaryKey,
+    Index,
+    Routine,
+    View,
+    Trigger,
+}
+
+impl Kind {
+    /// The word in messages, and in the rows of each database's `catalog.sql`.
+    fn as_str(self) -> &'static str {
+        match self {
+            Kind::Table => "table",
+            Kind::Sequence => "sequence",
+            Kind::Column => "column",
+            Kind::PrimaryKey => "primary key",
+            Kind::Index => "index",
+            Kind::Routine => "function",
+            Kind::View => "view",
+            Kind::Trigger => "trigger",
+        }
+    }
+
+    pub(crate) fn holds_data(self) -> bool {
+        matches!(self, Kind::Table | Kind::Sequence | Kind::Column | Kind::PrimaryKey)
+    }
+}
+
+/// Names and statements keep their `{slots}`.
+#[derive(Debug)]
+pub(crate) struct Object {
+    pub(crate) kind: Kind,
+    /// Empty for a primary key.
+    pub(crate) name: String,
+    /// The table that it is a part of, or else empty.
+    pub(crate) table: String,
+    /// The schema version that added it.
+    pub(crate) version: i64,
+    /// The statement that creates its latest form.
+    pub(crate) definition: String,
+    /// Whether creating its table creates it too.
+    pub(crate) is_inline: bool,
+}
+
+impl Object {
+    /// The part of a definition that the catalog has word for word: the body of a routine, or of an SQLite trigger.
+    fn body(&self) -> Option<&str> {
+        match self.kind {
+            Kind::Routine => self.definition.split(BODY_QUOTE).nth(1),
+            Kind::Trigger if self.definition.ends_with("\nend") => trigger_body(&self.definition),
+            _ => None,
+        }
+    }
+}
+
+/// SQLite rewrites only the start of a trigger's definition.
+fn trigger_body(definition: &str) -> Option<&str> {
+    definition.split_once(" after insert on ").map(|(_, body)| body)
+}
+
+/// Lists what these files create, each given with its schema version. A later definition replaces an earlier one.
+pub(crate) fn read<'a>(files: impl IntoIterator<Item = (i64, &'a str)>) -> Vec<Object> {
+    let mut objects: Vec<Object> = Vec::new();
+    for (version, text) in files {
+        for new in statements(text).iter().flat_map(|statement| defined_by(statement, version)) {
+            match objects.iter_mut().find(|old| (old.kind, &old.table, &old.name) == (new.kind, &new.table, &new.name))
+            {
+                Some(old) => old.definition = new.definition,
+                None => objects.push(new),
+            }
+        }
+    }
+    objects
+}
+
+/// Returns the statements that begin a line with `create` or `alter table`, without their last semicolon.
+fn statements(text: &str) -> Vec<String> {
+    let (mut statements, mut lines) = (Vec::new(), text.lines());
+    while let Some(first) =
+        lines.find(|line| ["create ", "alter table "].iter().any(|word| line.trim().starts_with(word)))
+    {
+        let mut statement = first.trim().to_owned();
+        let is_complete = |statement: &str| match first.starts_with("create trigger") {
+            true => statement.ends_with("\nend;"),
+            false => statement.ends_with(';') && statement.matches(BODY_QUOTE).count() != 1,
+        };
+        while !is_complete(&statement)
+            && let Some(line) = lines.next()
+        {
+            // A routine's comments are kept for those who read it in the database.
+            if !line.trim().starts_with("--") || statement.contains(BODY_QUOTE) {
+                statement = statement + "\n" + line;
+            }
+        }
+        statements.push(statement.trim_end_matches(';').to_owned());
+    }
+    statements
+}
+
+fn defined_by(statement: &str, version: i64) -> Vec<Object> {
+    let object = |kind, name: &str, table: &str, definition: String, is_inline| {
+        let [name, table] = [name, table].map(|name| name.trim_matches('`').replace("_unqualified", ""));
+        Object { kind, name, table, version, definition, is_inline }
+    };
+    let words = words(statement);
+    if let ["alter", "table", table, ..] = words[..] {
+        let changes = split_list(statement.split_once(table).map_or("", |(_, changes)| changes));
+        let added = changes.into_iter().filter_map(|change| match self::words(change)[..] {
+            ["add", "column", name, ..] => {
+                Some(object(Kind::Column, name, table, format!("alter table {table} {change}"), false))
+            }
+            _ => None,
+        });
+        return added.collect();
+    }
+    let kinds = [Kind::Table, Kind::Sequence, Kind::Index, Kind::Routine, Kind::View, Kind::Trigger];
+    let kind_at = |at: usize| Some((kinds.into_iter().find(|kind| kind.as_str() == words[at])?, words[at + 1]));
+    let Some((kind, name)) = (0..words.len().min(8)).find_map(kind_at) else { return Vec::new() };
+    let on = words.windows(2).find(|pair| pair[0] == "on" && matches!(kind, Kind::Index | Kind::Trigger));
+    let mut objects = vec![object(kind, name, on.map_or("", |pair| pair[1]), statement.into(), false)];
+    let parts = statement.split_once('(').filter(|_| kind == Kind::Table).map(|(_, parts)| split_list(parts));
+    for part in parts.unwrap_or_default() {
+        let inline =
+            |kind, own: &str, added: &str| object(kind, own, name, format!("alter table {name} add {added}"), true);
+        match self::words(part)[..] {
+            ["primary", "key", ..] => objects.push(inline(Kind::PrimaryKey, "", part)),
+            ["index", own, ..] | ["unique", "index", own, ..] => objects.push(inline(Kind::Index, own, part)),
+            ["unique" | "constraint", ..] | [] => {}
+            [column, ..] => {
+                objects.push(inline(Kind::Column, column, &format!("column {part}")));
+                if part.contains("primary key") {
+                    objects.push(inline(Kind::PrimaryKey, "", &format!("primary key ({column})")));
+                }
+            }
+        }
+    }
+    objects
+}
+
+/// Leaves out the words that may stand between a kind and a name.
+fn words(sql: &str) -> Vec<&str> {
+    let words = sql.split([' ', '\n', '(']);
+    words.filter(|word| !["", "if", "not", "exists", "concurrently"].contains(word)).collect()
+}
+
+/// Splits a list at its own commas. It ends at a parenthesis that it has not opened.
+fn split_list(list: &str) -> Vec<&str> {
+    let (mut items, mut start, mut end, mut depth) = (Vec::new(), 0, list.len(), 0);
+    for (at, character) in list.char_indices() {
+        match character {
+            '(' => depth += 1,
+            ')' if depth > 0 => depth -= 1,
+            ')' => {
+                end = at;
+                break;
+            }
+            ',' if depth == 0 => items.push(list[std::mem::replace(&mut start, at + 1)..at].trim()),
+            _ => {}
+        }
+    }
+    items.push(list[start..end].trim());
+    items
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_has_the_version_of_its_first_definition_and_the_text_of_its_last() {
+        let first = "create table if not exists {keys} (\n    -- A comment, with a comma;\n    `key` text default f(1, 2),
+            unique index free (a, b),\n    primary key (a)\n);\ncreate function {f}() as $outboxd_body$\none;\n$outboxd_body$;";
+        let second = "alter table {keys}\n    add column if not exists a int,\n    add column b int;
+create or replace function {f}() as $outboxd_body$\ntwo;\n$outboxd_body$;
+create trigger {t} after insert on {keys_unqualified}\nbegin\n    select 1;\nend;";
+
+        let objects = read([(1, first), (2, second)]);
+
+        let line = |one: &Object| format!("{} {} {} {}", one.version, one.kind.as_str(), one.table, one.name);
+        assert_eq!(
+            Vec::from_iter(objects.iter().map(line)),
+            [
+                "1 table  {keys}",
+                "1 column {keys} key",
+                "1 index {keys} free",
+                "1 primary key {keys} ",
+                "1 function  {f}",
+                "2 column {keys} a",
+                "2 column {keys} b",
+                "2 trigger {keys} {t}"
+            ]
+        );
+        assert_eq!(objects[1].definition, "alter table {keys} add column `key` text default f(1, 2)");
+        assert_eq!(objects[4].body(), Some("\ntwo;\n"));
+    }
+}

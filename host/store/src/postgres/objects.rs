@@ -1,0 +1,46 @@
+//! The migrations, and the objects that they create.
+
+use std::sync::LazyLock;
+
+use crate::objects::{self, Kind, Object};
+use crate::schema::{Migration, VERSION};
+
+pub(super) const MIGRATIONS: &[Migration] = &[
+    Migration { version: 1, works_with: 1, text: include_str!("../../../../migrations/postgres/0001_outbox.sql") },
+    Migration { version: 2, works_with: 1, text: include_str!("../../../../migrations/postgres/0002_keys.sql") },
+    Migration { version: 3, works_with: 1, text: include_str!("../../../../migrations/postgres/0003_key_limits.sql") },
+    Migration { version: 4, works_with: 1, text: include_str!("../../../../migrations/postgres/0004_producers.sql") },
+    Migration {
+        version: 5,
+        works_with: 1,
+        text: include_str!("../../../../migrations/postgres/0005_checkpoints_and_records.sql"),
+    },
+    Migration {
+        version: 6,
+        works_with: 1,
+        text: include_str!("../../../../migrations/postgres/0006_producers_and_schedules.sql"),
+    },
+    Migration { version: 7, works_with: 1, text: include_str!("../../../../migrations/postgres/0007_endpoints.sql") },
+];
+
+/// Functions that work with every version of the schema and with relays of any version. Older ones are replaced without
+/// a new schema version.
+pub(super) const REPEATABLE: &str = concat!(
+    include_str!("../../../../migrations/postgres/repeatable.sql"),
+    "\n",
+    include_str!("../../../../migrations/postgres/repeatable_publish.sql"),
+    "\n",
+    include_str!("../../../../migrations/postgres/repeatable_cancel.sql"),
+    "\n",
+    include_str!("../../../../migrations/postgres/repeatable_endpoints.sql")
+);
+
+pub(super) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
+    let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
+    let latest = [REPEATABLE, include_str!("sql/endpoint_index.sql")].map(|text| (VERSION, text));
+    let mut objects =
+        objects::read([(1, include_str!("sql/versions.sql"))].into_iter().chain(migrations).chain(latest));
+    // An adopted table may have another one.
+    objects.retain(|object| (object.kind, &*object.table) != (Kind::PrimaryKey, "{table}"));
+    objects
+});

@@ -1,0 +1,112 @@
+//! Compares an outbox with what its version needs, and repairs the difference.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use outboxd_core::TableName;
+use sqlx::postgres::PgConnection;
+use sqlx::{AssertSqlSafe, Connection};
+
+use super::migrate::{applied, begin_migration, execute, open, record_versions, tries_again};
+use super::objects::{MIGRATIONS, OBJECTS, REPEATABLE};
+use super::{Statements, adopt};
+use crate::migrate::within_a_minute;
+use crate::objects::{Comparison, Kind, Object, Problem};
+use crate::schema::VERSION;
+use crate::statement::Names;
+use crate::{StoreError, StoreOptions};
+
+/// Behind a pooler, this needs a transaction.
+pub(super) async fn compare(connection: &mut PgConnection, table: &TableName) -> Result<Comparison, StoreError> {
+    let names = Names::postgres_schema(table);
+    adopt::refuse_foreign(connection, &names).await?;
+    let recorded = applied(connection, &names).await?;
+    let catalog = sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone())).persistent(false);
+    let catalog = catalog.bind(table.schema_or_default()).bind(Comparison::wanted(&OBJECTS, table));
+    Ok(Comparison::new(&OBJECTS, (table, &names), recorded, (&catalog.fetch_all(connection).await?, &|_| true)))
+}
+
+/// Replaces all routines, since each names its schema. Their grants stay, and so do the settings that their owner added.
+pub(super) async fn install_routines(connection: &mut PgConnection, table: &TableName) -> Result<(), StoreError> {
+    let names = Names::postgres_schema(table);
+    let settings =
+        sqlx::query_scalar(AssertSqlSafe(Statements::new(&names).routine_settings.clone())).persistent(false);
+    let settings = settings.bind(table.schema_or_default()).bind(Comparison::wanted(&OBJECTS, table));
+    let settings: Vec<String> = settings.fetch_all(&mut *connection).await?;
+    let routines =
+        OBJECTS.iter().filter(|object| object.kind == Kind::Routine && !REPEATABLE.contains(&object.definition));
+    let routines = String::from_iter(routines.map(|routine| format!("{};\n", routine.definition)));
+    execute(connection, format!("{}{}", names.write_into(&(routines + REPEATABLE)), settings.join(";\n"))).await
+}
+
+/// Returns what was wrong.
+pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError> {
+    let (table, names) = (&options.table, Names::postgres_schema(&options.table));
+    let (mut connection, begun) = (within_a_minute(open(options)).await?, Instant::now());
+    let (before, after) = loop {
+        let repaired = within_a_minute(repair_in_transaction(&mut connection, table, &names)).await;
+        if !tries_again(&repaired, begun).await {
+            break repaired?;
+        }
+    };
+    // This reads the whole table, while producers continue. A build that was interrupted leaves an invalid index.
+    for index in after.to_repair()?.iter().map(|damage| damage.object).filter(|object| object.kind == Kind::Index) {
+        execute(
+            &mut connection,
+            names.write_into(&format!("drop index concurrently if exists {{schema}}.{}", index.name)),
+        )
+        .await?;
+        let create = index.definition.replacen("index if not exists", "index concurrently if not exists", 1);
+        execute(&mut connection, names.write_into(&create)).await?;
+    }
+    let _ = connection.close().await;
+    Ok(before.describe_repair())
+}
+
+/// Repairs all but the indexes, and returns the comparisons before and after that.
+async fn repair_in_transaction(
+    connection: &mut PgConnection,
+    table: &TableName,
+    names: &Names,
+) -> Result<(Comparison, Comparison), StoreError> {
+    let mut transaction = begin_migration(connection, table).await?;
+    let before = compare(&mut transaction, table).await?;
+    let damage = Vec::from_iter(before.to_repair()?.into_iter().filter(|damage| damage.object.kind != Kind::Index));
+    let missing = || damage.iter().filter(|damage| damage.problem == Problem::Missing).map(|damage| damage.object);
+    // A table's migration also has its grants and defaults, and can run again.
+    let is_migrated = |object: &Object| object.kind.holds_data() && !object.is_inline && object.name != "{versions}";
+    let versions = BTreeSet::from_iter(missing().filter(|object| is_migrated(object)).map(|object| object.version));
+    let others =
+        missing().filter(|object| object.kind.holds_data() && !is_migrated(object)).map(|object| &*object.definition);
+    let migrations = MIGRATIONS.iter().filter(|migration| versions.contains(&migration.version));
+    for statement in others.chain(migrations.map(|migration| migration.text)) {
+        execute(&mut transaction, names.write_into(statement)).await?;
+    }
+    if missing().any(|object| object.name == "{seq}") {
+        execute(
+            &mut transaction,
+            names.write_into("select setval({seq_literal}, max(seq)) from {table} where seq > 0"),
+        )
+        .await?;
+    }
+    if let Some(applied) = before.applied.filter(|_| !before.is_recorded) {
+        record_versions(&mut transaction, names, 1..=applied.version, true).await?;
+    }
+    if !damage.is_empty() && before.applied.is_some_and(|applied| applied.version == VERSION) {
+        install_routines(&mut transaction, table).await?;
+        for Object { name, table, definition, .. } in missing().filter(|object| object.kind == Kind::Trigger) {
+            execute(
+                &mut transaction,
+                names.write_into(&format!("drop trigger if exists {name} on {table}; {definition}")),
+            )
+            .await?;
+        }
+        // Dropping a function drops the defaults that call it.
+        for odd in adopt::examine(&mut transaction, names).await?.iter().filter(|odd| odd.by == adopt::By::Us) {
+            execute(&mut transaction, names.write_into(&odd.fix)).await?;
+        }
+    }
+    let after = compare(&mut transaction, table).await?;
+    transaction.commit().await?;
+    Ok((before, after))
+}

@@ -1,0 +1,54 @@
+//! Compares an outbox with what its version needs, and repairs the difference.
+
+use std::sync::LazyLock;
+
+use outboxd_core::TableName;
+use serde_json::json;
+use sqlx::sqlite::SqliteConnection;
+use sqlx::{AssertSqlSafe, ConnectOptions, Connection};
+
+use super::Statements;
+use super::connect::parse;
+use super::migrate::{MIGRATIONS, REPEATABLE, applied, execute, record_versions};
+use crate::objects::{self, Comparison, Kind, Object};
+use crate::schema::VERSION;
+use crate::statement::Names;
+use crate::{StoreError, StoreOptions};
+
+static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
+    let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
+    let latest = [REPEATABLE, include_str!("sql/endpoint_index.sql")].map(|text| (VERSION, text));
+    let mut objects =
+        objects::read([(1, include_str!("sql/versions.sql"))].into_iter().chain(migrations).chain(latest));
+    // SQLite can neither drop nor add one.
+    objects.retain(|object| object.kind != Kind::PrimaryKey);
+    objects
+});
+
+pub(super) async fn compare(connection: &mut SqliteConnection, table: &TableName) -> Result<Comparison, StoreError> {
+    let names = Names::sqlite(table).map_err(StoreError::Broken)?;
+    let recorded = applied(connection, table, &names).await?;
+    let catalog = sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone()));
+    let found = catalog.bind(json!(Comparison::wanted(&OBJECTS, table)).to_string()).fetch_all(connection).await?;
+    Ok(Comparison::new(&OBJECTS, (table, &names), recorded, (&found, &|_| true)))
+}
+
+/// Returns what was wrong.
+pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError> {
+    let names = Names::sqlite(&options.table).map_err(StoreError::Broken)?;
+    let mut connection = parse(options)?.create_if_missing(true).connect().await?;
+    let mut transaction = connection.begin_with("begin immediate").await?;
+    let comparison = compare(&mut transaction, &options.table).await?;
+    for object in comparison.to_repair()?.iter().map(|damage| damage.object) {
+        if object.kind == Kind::Trigger {
+            execute(&mut transaction, names.write_into(&format!("drop trigger if exists {}", object.name))).await?;
+        }
+        execute(&mut transaction, names.write_into(&object.definition)).await?;
+    }
+    if let Some(applied) = comparison.applied.filter(|_| !comparison.is_recorded) {
+        record_versions(&mut transaction, &names, 1..=applied.version, true).await?;
+    }
+    transaction.commit().await?;
+    let _ = connection.close().await;
+    Ok(comparison.describe_repair())
+}

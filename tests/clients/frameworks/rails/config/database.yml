@@ -1,0 +1,4 @@
+development:
+  url: <%= ENV["URL"] %>
+test:
+  url: <%= ENV["URL"].sub("?", "_test?") %>

@@ -1,12 +1,14 @@
 -- Internal. Fails if the routine that calls it is a copy of this one, in a schema that was cloned or renamed. Its body would still
 -- name this outbox. A function cannot know its own schema, so the caller is found in the call stack, where it lacks its schema
--- if the search path leads to it. A view passes the routine that it is bound to instead.
+-- if the search path led to it when the session first called it. The path may have changed since, so a schema that the statement
+-- names counts too. A view passes the routine that it is bound to instead.
 create or replace function {require_own}(routine text, bound regproc default null) returns boolean
 language plpgsql stable
 as $outboxd_body$
 declare
     parts text[] := parse_ident(routine);
     stack text;
+    query text := lower(replace(left(coalesce(current_query(), ''), 2000), '"', ''));
     is_copy boolean;
 begin
     get diagnostics stack = pg_context;
@@ -15,17 +17,19 @@ begin
         is_copy := bound is distinct from to_regproc(routine);
     elsif starts_with(reverse(stack), reverse(' ' || quote_ident(parts[1]) || '.'))
         or right(stack, 1) <> '.' and to_regproc(quote_ident(parts[2])) = to_regproc(routine)
+            and strpos(replace(query, lower(parts[1] || '.' || parts[2]), ''), lower('.' || parts[2])) = 0
     then
         return true;
     else
         is_copy := exists (
             select
             from pg_proc as p
+            join pg_namespace as n on n.oid = p.pronamespace
             where p.proname = parts[2]::name
-                and p.pronamespace <> quote_ident(parts[1])::regnamespace
+                and n.nspname <> parts[1]::name
                 and case when right(stack, 1) = '.'
                     then starts_with(reverse(stack), reverse(p.pronamespace::regnamespace || '.'))
-                    else pg_function_is_visible(p.oid)
+                    else pg_function_is_visible(p.oid) or strpos(query, lower(n.nspname || '.' || parts[2])) > 0
                 end
                 and strpos(replace(p.prosrc, chr(39) || chr(39), chr(39)), chr(39) || routine) > 0
         );

@@ -12,6 +12,7 @@ use crate::backend::{TOPIC, TestStore, draft, on_every_database};
 
 on_every_database! {
     each_missing_object_is_named_and_recreated_without_losing_a_message
+    duplicates_that_prevent_a_repair_are_explained
     a_relay_creates_only_a_wholly_absent_outbox
     an_outbox_whose_tables_were_emptied_keeps_every_feature
     a_newer_versions_damage_is_left_to_the_newer_binary
@@ -20,7 +21,7 @@ on_every_database! {
 /// What doctor says about the schema and its indexes.
 async fn complaints(options: &StoreOptions) -> String {
     let findings = examine(options, Duration::MAX).await.unwrap().into_iter();
-    let about_schema = findings.filter(|one| ["schema", "indexes"].contains(&one.check) && one.verdict != Verdict::Ok);
+    let about_schema = findings.filter(|one| ["schema", "schema details", "indexes"].contains(&one.check) && one.verdict != Verdict::Ok);
     about_schema.map(|one| one.found).collect()
 }
 
@@ -37,6 +38,7 @@ async fn each_missing_object_is_named_and_recreated_without_losing_a_message(sto
         Some("sqlite") => &[
             ("drop index outbox_due", "index outbox_due"),
             ("drop index outbox_by_endpoint", "index outbox_by_endpoint"),
+            ("drop index outbox_dead; create table old (a); create index outbox_dead on old (a)", "index outbox_dead"),
             ("drop table outbox_cancel", "table outbox_cancel"),
             ("drop trigger outbox_ids", "trigger outbox_ids"),
             (
@@ -55,6 +57,24 @@ async fn each_missing_object_is_named_and_recreated_without_losing_a_message(sto
             ("alter table outbox_endpoints drop constraint outbox_endpoints_pkey", "primary key of outbox_endpoints"),
             ("drop function outbox_new_id cascade", "function outbox_new_id"),
             ("drop function outbox_alone cascade", "trigger outboxd_alone"),
+            ("alter table outbox disable trigger user", "trigger outboxd_alone is disabled"),
+            ("alter table outbox drop constraint outbox_pkey", "has no primary key (id)"),
+            ("alter table outbox drop constraint outboxd_row", "constraint outboxd_row"),
+            ("alter table outbox_endpoints drop constraint outbox_endpoints_tenant_slot_key", "(tenant, slot)"),
+            ("update pg_class set relacl = null where oid = 'outbox_seq'::regclass", "public may not use sequence"),
+            (
+                "revoke all on outbox_asleep from public; grant insert on outbox to pg_monitor",
+                "pg_monitor may not use sequence",
+            ),
+            (
+                "create function public.outbox_new_id() returns uuid language sql as 'select gen_random_uuid()';
+                 alter table outbox alter id set default public.outbox_new_id()",
+                "column id uses the outbox of another schema",
+            ),
+            (
+                "create sequence public.outbox_seq; alter table outbox alter seq set default nextval('public.outbox_seq')",
+                "column seq uses the outbox of another schema",
+            ),
             ("drop sequence outbox_seq cascade", "sequence outbox_seq"),
             ("drop sequence outbox_asleep cascade", "sequence outbox_asleep"),
             (
@@ -85,6 +105,19 @@ async fn each_missing_object_is_named_and_recreated_without_losing_a_message(sto
     assert_eq!(store.claim(100).await.len(), ids.len());
     assert!(store.execute("create index mine on outbox (attempts)").await.is_err());
     assert_eq!(store.cancel(TOPIC, "b").await.unwrap(), [0; 3]);
+}
+
+async fn duplicates_that_prevent_a_repair_are_explained(store: TestStore) {
+    let is_mysql = store.options.url.starts_with("mysql");
+    store.publish_one(draft(TOPIC)).await;
+    store.publish_one(draft(TOPIC)).await;
+    store.execute(if is_mysql { "alter table outbox drop index dedup" } else { "drop index outbox_dedup" }).await.unwrap();
+    store.execute("update outbox set dedup_key = 'same'").await.unwrap();
+
+    assert!(repair(&store.options).await.unwrap_err().to_string().contains("set their dedup_key to null"));
+
+    store.execute("update outbox set dedup_key = null").await.unwrap();
+    assert!(repaired(&store.options).await.contains("dedup"));
 }
 
 async fn a_relay_creates_only_a_wholly_absent_outbox(store: TestStore) {
@@ -184,6 +217,22 @@ async fn the_routines_of_a_renamed_schema_fail_until_they_are_repaired_even_if_i
         assert_eq!(errors(&store, "public", &qualified).await, [""; 0]);
         assert_eq!(errors(&store, new, "").await, [""; 0]);
         assert_eq!(store.execute(&format!("delete from {new}.outbox_endpoints")).await.unwrap(), 2);
+    }
+}
+
+#[tokio::test]
+async fn a_copy_also_fails_after_its_connection_has_changed_to_the_search_path_of_the_source() {
+    let store = TestStore::postgres().await;
+    migrate(&tenant(&store, "acme").await).await.unwrap();
+    store.execute("alter schema acme rename to globex").await.unwrap();
+    migrate(&tenant(&store, "acme").await).await.unwrap();
+    let mut connection = store.postgres_connection().await;
+
+    for path in ["globex", "acme", "public"] {
+        let call = format!("set search_path = {path}; select pg_current_xact_id(), globex.outbox_publish('t', '1')");
+        let error = sqlx::raw_sql(sqlx::AssertSqlSafe(call)).execute(&mut connection).await.unwrap_err();
+
+        assert!(error.to_string().contains("is a copy of"), "{path}: {error}");
     }
 }
 

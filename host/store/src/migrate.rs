@@ -32,11 +32,20 @@ pub async fn migrate_explicitly(options: &StoreOptions) -> Result<(Migrated, Pro
 ///
 /// Building an index reads the whole table, and has no time limit. After an upgrade, there may be more to repair.
 pub async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError> {
-    match connect::kind(&options.url)? {
+    let repaired = match connect::kind(&options.url)? {
         DatabaseKind::Postgres => postgres::repair(options).await,
         DatabaseKind::MySql => mysql::repair(options).await,
         DatabaseKind::Sqlite => sqlite::repair(options).await,
-    }
+    };
+    repaired.map_err(|error| match error {
+        StoreError::Refused(reason) if reason.contains("dedup") => StoreError::Refused(format!(
+            "{reason}; messages with the same topic and dedup_key were published while the index was missing, so delete the duplicates or set their dedup_key to null"
+        )),
+        StoreError::Refused(reason) => {
+            StoreError::Refused(format!("{reason}; fix or delete the rows that violate this, then migrate again"))
+        }
+        other => other,
+    })
 }
 
 /// Enables cancel, replace, binary payloads and endpoints on a migrated outbox. Older relays would mishandle them and

@@ -9,7 +9,7 @@ use crate::statement::Names;
 
 /// The tables and routines. Each one's slot is the end of its name. Not every database has all of them.
 const OBJECTS: &str = "control keys interventions tallies schedules replacements versions sleepers seq asleep readable \
-    new_id wake alone require_own require_features publish publish_with publish_binary replace cancel cancel_id cancelled copy_topics withdraw \
+    new_id wake alone require_own require_features lock_shard publish publish_with publish_binary replace cancel cancel_id cancelled copy_topics withdraw \
     endpoints endpoint_deliveries endpoint_copies endpoint_call require_endpoints endpoint_check endpoint_new_secret endpoint_lock \
     endpoint_add endpoint_update endpoint_rotate endpoint_disable endpoint_enable endpoint_delete endpoint_test";
 

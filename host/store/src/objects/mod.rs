@@ -20,11 +20,12 @@ pub(crate) enum Kind {
     Routine,
     View,
     Trigger,
+    Constraint,
 }
 
 impl Kind {
     /// The word in messages, and in the rows of each database's `catalog.sql`.
-    fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Kind::Table => "table",
             Kind::Sequence => "sequence",
@@ -34,6 +35,7 @@ impl Kind {
             Kind::Routine => "function",
             Kind::View => "view",
             Kind::Trigger => "trigger",
+            Kind::Constraint => "constraint",
         }
     }
 
@@ -121,11 +123,10 @@ fn defined_by(statement: &str, version: i64) -> Vec<Object> {
     let words = words(statement);
     if let ["alter", "table", table, ..] = words[..] {
         let changes = split_list(statement.split_once(table).map_or("", |(_, changes)| changes));
-        let added = changes.into_iter().filter_map(|change| match self::words(change)[..] {
-            ["add", "column", name, ..] => {
-                Some(object(Kind::Column, name, table, format!("alter table {table} {change}"), false))
-            }
-            _ => None,
+        let added = changes.into_iter().filter_map(|change| {
+            let ["add", kind, name, ..] = self::words(change)[..] else { return None };
+            let kind = [Kind::Column, Kind::Constraint].into_iter().find(|known| known.as_str() == kind)?;
+            Some(object(kind, name, table, format!("alter table {table} {change}"), false))
         });
         return added.collect();
     }

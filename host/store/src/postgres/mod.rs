@@ -47,7 +47,7 @@ crate::statement::statements! {
     versions enable_features record
     endpoint_grant endpoints_hidden endpoint_index endpoint_index_invalid
     vacuum vacuum_pages
-    columns catalog routine_settings outdated row_security sequence doctor_server doctor_table oldest_snapshot
+    columns catalog details routine_settings outdated row_security sequence doctor_server doctor_table oldest_snapshot
 }
 
 impl Statements {

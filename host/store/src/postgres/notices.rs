@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, Connection as _};
 use tracing::warn;
 
 use super::objects::OBJECTS;
-use super::{Statements, adopt, citus};
+use super::{Statements, adopt, citus, repair};
 use crate::connector::Driver;
 use crate::doctor::{Finding, Verdict};
 use crate::from_row::from_row;
@@ -30,6 +30,9 @@ pub(super) async fn look(connection: &mut PgConnection, options: &StoreOptions) 
     let mut asked = connection.begin().await?;
     let hidden = row_security(&mut asked, &names).await?;
     let odd = adopt::examine(&mut asked, &names).await?;
+    let details = repair::details(&mut asked, &Names::postgres_schema(&options.table)).await?.into_iter();
+    let details = details.map(|detail| detail.found).reduce(|all, one| format!("{all}; {one}"));
+    let details = details.map(|found| Finding::warn("schema details", found, "run \"outboxd migrate\""));
     let schema: Option<String> =
         sqlx::query_scalar("select current_schema()::text").persistent(false).fetch_one(&mut *asked).await?;
     let citus = citus::doctor::examine(&mut asked, options).await?;
@@ -42,7 +45,7 @@ pub(super) async fn look(connection: &mut PgConnection, options: &StoreOptions) 
         search_path(options, url.schema.as_deref().or(schema.as_deref())),
         encryption(&server.url, &server.options.get_ssl_mode()),
     ];
-    Ok(always.into_iter().chain(citus).chain(parameters(&url)).collect())
+    Ok(always.into_iter().chain(details).chain(citus).chain(parameters(&url)).collect())
 }
 
 fn parameters(url: &PostgresUrl) -> Option<Finding> {

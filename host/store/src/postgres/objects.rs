@@ -40,7 +40,7 @@ pub(super) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let latest = [REPEATABLE, include_str!("sql/endpoint_index.sql")].map(|text| (VERSION, text));
     let mut objects =
         objects::read([(1, include_str!("sql/versions.sql"))].into_iter().chain(migrations).chain(latest));
-    // An adopted table may have another one.
+    // An adopted table may have another one. `details.sql` finds a table that has none.
     objects.retain(|object| (object.kind, &*object.table) != (Kind::PrimaryKey, "{table}"));
     objects
 });

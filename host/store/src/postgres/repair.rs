@@ -10,6 +10,7 @@ use sqlx::{AssertSqlSafe, Connection};
 use super::migrate::{applied, begin_migration, execute, open, record_versions, tries_again};
 use super::objects::{MIGRATIONS, OBJECTS, REPEATABLE};
 use super::{Statements, adopt};
+use crate::from_row::from_row;
 use crate::migrate::within_a_minute;
 use crate::objects::{Comparison, Kind, Object, Problem};
 use crate::schema::VERSION;
@@ -24,6 +25,20 @@ pub(super) async fn compare(connection: &mut PgConnection, table: &TableName) ->
     let catalog = sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone())).persistent(false);
     let catalog = catalog.bind(table.schema_or_default()).bind(Comparison::wanted(&OBJECTS, table));
     Ok(Comparison::new(&OBJECTS, (table, &names), recorded, (&catalog.fetch_all(connection).await?, &|_| true)))
+}
+
+from_row! {
+    /// A row of `details.sql`.
+    pub(super) struct Detail {
+        pub(super) found: String,
+        fix: String,
+    }
+}
+
+/// Finds lost grants, keys and defaults, and disabled triggers.
+pub(super) async fn details(connection: &mut PgConnection, names: &Names) -> Result<Vec<Detail>, StoreError> {
+    let sql = AssertSqlSafe(Statements::new(names).details.clone());
+    Ok(sqlx::query_as(sql).persistent(false).fetch_all(connection).await?)
 }
 
 /// Replaces all routines, since each names its schema. Their grants stay, and so do the settings that their owner added.
@@ -43,7 +58,7 @@ pub(super) async fn install_routines(connection: &mut PgConnection, table: &Tabl
 pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError> {
     let (table, names) = (&options.table, Names::postgres_schema(&options.table));
     let (mut connection, begun) = (within_a_minute(open(options)).await?, Instant::now());
-    let (before, after) = loop {
+    let (repaired, after) = loop {
         let repaired = within_a_minute(repair_in_transaction(&mut connection, table, &names)).await;
         if !tries_again(&repaired, begun).await {
             break repaired?;
@@ -60,15 +75,15 @@ pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, Sto
         execute(&mut connection, names.write_into(&create)).await?;
     }
     let _ = connection.close().await;
-    Ok(before.describe_repair())
+    Ok(repaired)
 }
 
-/// Repairs all but the indexes, and returns the comparisons before and after that.
+/// Repairs all but the indexes, and returns what was wrong and the comparison after that.
 async fn repair_in_transaction(
     connection: &mut PgConnection,
     table: &TableName,
     names: &Names,
-) -> Result<(Comparison, Comparison), StoreError> {
+) -> Result<(Option<String>, Comparison), StoreError> {
     let mut transaction = begin_migration(connection, table).await?;
     let before = compare(&mut transaction, table).await?;
     let damage = Vec::from_iter(before.to_repair()?.into_iter().filter(|damage| damage.object.kind != Kind::Index));
@@ -92,21 +107,30 @@ async fn repair_in_transaction(
     if let Some(applied) = before.applied.filter(|_| !before.is_recorded) {
         record_versions(&mut transaction, names, 1..=applied.version, true).await?;
     }
-    if !damage.is_empty() && before.applied.is_some_and(|applied| applied.version == VERSION) {
-        install_routines(&mut transaction, table).await?;
-        for Object { name, table, definition, .. } in missing().filter(|object| object.kind == Kind::Trigger) {
-            execute(
-                &mut transaction,
-                names.write_into(&format!("drop trigger if exists {name} on {table}; {definition}")),
-            )
-            .await?;
+    let mut found = Vec::from_iter(before.describe_repair());
+    if before.applied.is_some_and(|applied| applied.version == VERSION) {
+        if !damage.is_empty() {
+            install_routines(&mut transaction, table).await?;
+        }
+        for Object { kind, name, table, definition, .. } in missing() {
+            let drop = match kind {
+                Kind::Trigger => format!("drop trigger if exists {name} on {table}"),
+                Kind::Constraint => format!("alter table {table} drop constraint if exists {name}"),
+                _ => continue,
+            };
+            execute(&mut transaction, names.write_into(&format!("{drop}; {definition}"))).await?;
         }
         // Dropping a function drops the defaults that call it.
-        for odd in adopt::examine(&mut transaction, names).await?.iter().filter(|odd| odd.by == adopt::By::Us) {
+        for odd in adopt::examine(&mut transaction, names).await?.into_iter().filter(|odd| odd.by == adopt::By::Us) {
             execute(&mut transaction, names.write_into(&odd.fix)).await?;
+            found.push(odd.found);
+        }
+        for detail in details(&mut transaction, names).await? {
+            execute(&mut transaction, detail.fix).await?;
+            found.push(detail.found);
         }
     }
     let after = compare(&mut transaction, table).await?;
     transaction.commit().await?;
-    Ok((before, after))
+    Ok((found.into_iter().reduce(|all, one| format!("{all}; {one}")), after))
 }

@@ -40,8 +40,10 @@ pub(crate) async fn repair(options: &StoreOptions) -> Result<Option<String>, Sto
     let mut transaction = connection.begin_with("begin immediate").await?;
     let comparison = compare(&mut transaction, &options.table).await?;
     for object in comparison.to_repair()?.iter().map(|damage| damage.object) {
-        if object.kind == Kind::Trigger {
-            execute(&mut transaction, names.write_into(&format!("drop trigger if exists {}", object.name))).await?;
+        // A table that was renamed keeps the names of its indexes and triggers.
+        if matches!(object.kind, Kind::Trigger | Kind::Index) {
+            let drop = format!("drop {} if exists {}", object.kind.as_str(), object.name);
+            execute(&mut transaction, names.write_into(&drop)).await?;
         }
         execute(&mut transaction, names.write_into(&object.definition)).await?;
     }

@@ -51,7 +51,7 @@ pub(crate) fn set_plain_slots(names: &mut Names) {
 /// The names of the distributed tables, and of the objects that only Citus has.
 pub(super) fn names(table: &TableName) -> Names {
     let mut names = Names::postgres(table);
-    for part in ["tenant_key", "lock_shard", "tenant_in", "insert", "publish_for", "publish_citus", "unsupported"] {
+    for part in ["tenant_key", "tenant_in", "insert", "publish_for", "publish_citus", "unsupported"] {
         names.set(part, qualified(table, &table.derived(part)));
     }
     names.set("last_index", quoted(&table.derived("last")));

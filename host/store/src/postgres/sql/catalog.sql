@@ -27,6 +27,10 @@ from own as o
 join pg_trigger as t on t.tgrelid = o.oid
 join pg_proc as p on p.oid = t.tgfoid and p.pronamespace = o.relnamespace
 union all
+select 'constraint', o.name, c.conname, ''
+from own as o
+join pg_constraint as c on c.conrelid = o.oid
+union all
 select 'function', '', p.proname, p.prosrc
 from pg_proc as p
 join pg_namespace as n on n.oid = p.pronamespace

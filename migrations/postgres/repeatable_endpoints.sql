@@ -49,10 +49,12 @@ begin
         select from jsonb_each(headers) as h where h.key collate "C" ~* '^(webhook|proxy)-' or lower(h.key collate "C") in ({reserved_headers})
     ) then
         problem := 'headers: remove those that outboxd sets, such as webhook-*, proxy-*, content-type, host and connection';
-    elsif length(rtrim(secret, '=')) - 6 not between 32 and 86
+    elsif length(secret) not between 8 and 255 or secret collate "C" ~ '[^ -~]|^ | $' or starts_with(secret, 'whsec_') and (
+        length(rtrim(secret, '=')) - 6 not between 22 and 171
         or secret collate "C" !~ '^whsec_([A-Za-z0-9+/]{4})*([A-Za-z0-9+/][AQgw]==|[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]=)?$'
+    )
     then
-        problem := 'secret: use "whsec_" followed by 24 to 64 bytes in base64';
+        problem := 'secret: use 8 to 255 ASCII characters; after "whsec_", use 16 to 128 bytes in base64';
     end if;
     if problem is not null then
         raise exception 'invalid endpoint %', problem using errcode = 'invalid_parameter_value';
@@ -204,7 +206,7 @@ begin
     set state = 'enabled', disabled_at = null, disabled_reason = null, failing_since = null, last_error = null,
         revision = e.revision + 1, updated_at = now()
     where e.id = $2
-        and e.state = 'disabled';
+        and (e.state = 'disabled' or e.failing_since is not null);
 end
 $outboxd_body$;
 
@@ -259,7 +261,7 @@ as $outboxd_body$
         to_timestamp((m.history -> -1 ->> 'at_ms')::bigint / 1000.0),
         case when m.state in ('pending', 'held') then m.available_at::timestamptz end,
         case when m.history -> -1 ->> 'unanswered' is null then (m.history -> -1 ->> 'http_status')::integer end,
-        case when m.history -> -1 ->> 'unanswered' is null then m.history -> -1 ->> 'response' end,
+        case when m.history -> -1 ->> 'unanswered' is null or m.history -> -1 ->> 'http_status' is null then m.history -> -1 ->> 'response' end,
         m.reason::text,
         m.last_error::text
     from {table} as m

@@ -182,3 +182,38 @@ fn every_attempt_has_the_same_id_and_a_time_and_signature_of_its_own() {
     assert_ne!(header(first, "webhook-signature"), header(second, "webhook-signature"));
     assert_eq!((first.verify(NEW), second.verify(NEW)), (Ok(()), Ok(())));
 }
+
+#[test]
+fn each_format_of_the_migration_guide_is_accepted_by_its_vendors_library() {
+    let guide = include_str!("../../docs/guides/migrating-webhooks.md");
+    let formats = guide.split("```toml\n").skip(1).map(|block| block.split_once("```").unwrap().0);
+    let vendors = [("stripe", NEW), ("github", "It's a Secret to Everybody"), ("svix", NEW)];
+    assert_eq!(formats.clone().count(), vendors.len());
+
+    for (format, (vendor, secret)) in formats.zip(vendors) {
+        let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+        let manifest =
+            format!("component = 'builtin:webhook'\ngrants.endpoints.hosts = ['{}']\n{format}", receiver.url(""));
+        std::fs::write(stage.plugins().join("orders.toml"), manifest).unwrap();
+        let file = stage.plugins().join("secret.txt");
+        let with_secret = |args: &[&str], secret: &str| {
+            std::fs::write(&file, secret).unwrap();
+            stage.outboxd(&[&["endpoints"], args, &["--json", "--secret-file", file.to_str().unwrap()]].concat()).ok()
+        };
+        let accepts = |secret: &str| {
+            stage.outboxd(&["publish", "orders", "--header", "tenant=acme", "--payload", PAYLOAD]).ok();
+            stage.outboxd(&["run", "--once"]).ok();
+            let mut verifier = script(program("node", "nodejs"), "vendors.js");
+            verifier.arg(vendor).env("NODE_PATH", tool("node").join("node_modules"));
+            takes(&mut verifier, &request(receiver.received().last().unwrap(), secret))
+        };
+
+        let added: Value = serde_json::from_str(&with_secret(&["add", "acme", &receiver.url("/")], secret)).unwrap();
+        assert_eq!(accepts(secret), Ok(()), "{vendor}");
+        assert!(accepts(OLD).is_err_and(|error| error.to_lowercase().contains("signature")), "{vendor}");
+
+        let rotated = NEW.replace('M', "N");
+        with_secret(&["rotate", added["id"].as_str().unwrap()], &rotated);
+        assert_eq!((accepts(&rotated), accepts(secret).is_ok()), (Ok(()), vendor != "github"), "{vendor}");
+    }
+}

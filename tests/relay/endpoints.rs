@@ -3,6 +3,7 @@
 mod chaos;
 mod health;
 mod hostile;
+mod repair;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

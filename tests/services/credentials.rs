@@ -97,6 +97,23 @@ fn the_example_of_the_guide_delivers_a_backlog_with_one_token() {
 }
 
 #[test]
+fn a_token_server_that_does_not_decode_the_basic_header_gets_it_unescaped() {
+    let (endpoint, target, stage) = (Receiver::start(), Receiver::start(), Stage::sqlite());
+    let unescaped = format!("Basic {}", STANDARD.encode("shop:a+b"));
+    endpoint.answer(move |request| match request.header("authorization") == Some(&unescaped) {
+        true => Answer::status(200).body(r#"{"access_token": "first"}"#),
+        false => Answer::status(401),
+    });
+    stage.configure(&block(GUIDE, "Authenticate requests").replace("https://login.example.com", &endpoint.url("")));
+    webhook(&stage, "orders", &format!("crm = [{:?}]", target.url("")), &target.url("/"));
+    let _relay = stage.relay_in(&[("CRM_SECRET", "a+b")]);
+
+    stage.wait_until(&stage.publish("orders", "{}"), "delivered");
+
+    assert_eq!((authorizations(&target), endpoint.count()), (vec!["Bearer first".to_owned()], 2));
+}
+
+#[test]
 fn a_credential_replaces_the_header_only_where_it_is_granted() {
     let (target, other) = (Receiver::start(), Receiver::start());
     let stage = stage("api = { bearer = $ }\nsms = { basic = 'AC1', password = $ }\npay = { basic = $ }");

@@ -21,7 +21,8 @@ on_every_database! {
 /// What doctor says about the schema and its indexes.
 async fn complaints(options: &StoreOptions) -> String {
     let findings = examine(options, Duration::MAX).await.unwrap().into_iter();
-    let about_schema = findings.filter(|one| ["schema", "schema details", "indexes"].contains(&one.check) && one.verdict != Verdict::Ok);
+    let about_schema = findings
+        .filter(|one| ["schema", "schema details", "indexes"].contains(&one.check) && one.verdict != Verdict::Ok);
     about_schema.map(|one| one.found).collect()
 }
 
@@ -111,7 +112,10 @@ async fn duplicates_that_prevent_a_repair_are_explained(store: TestStore) {
     let is_mysql = store.options.url.starts_with("mysql");
     store.publish_one(draft(TOPIC)).await;
     store.publish_one(draft(TOPIC)).await;
-    store.execute(if is_mysql { "alter table outbox drop index dedup" } else { "drop index outbox_dedup" }).await.unwrap();
+    store
+        .execute(if is_mysql { "alter table outbox drop index dedup" } else { "drop index outbox_dedup" })
+        .await
+        .unwrap();
     store.execute("update outbox set dedup_key = 'same'").await.unwrap();
 
     assert!(repair(&store.options).await.unwrap_err().to_string().contains("set their dedup_key to null"));

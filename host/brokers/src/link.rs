@@ -7,6 +7,7 @@ use tokio::sync::{Notify, RwLock, watch};
 use tokio::time::{Instant, timeout};
 
 use super::message::{Outgoing, SendError};
+use super::options::Protocol;
 use super::route::Route;
 use super::session::{Failed, Session};
 
@@ -14,6 +15,8 @@ use super::session::{Failed, Session};
 const CONNECTION_WAIT_MIN: Duration = Duration::from_secs(6);
 /// A send waits for the next login if that is this close, and otherwise fails immediately.
 const LOGIN_WAIT_MAX: Duration = Duration::from_secs(1);
+/// RFC 5321, 4.5.3.2.6. A server that scans an email accepts it in the end, so giving up sooner sends a duplicate.
+const EMAIL_CONFIRMATION_MAX: Duration = Duration::from_secs(600);
 
 pub(crate) struct Link {
     pub(crate) route: Route,
@@ -43,11 +46,16 @@ impl Link {
         self.state.borrow().clone()
     }
 
+    /// The time limit of a send. SMTP's client limits the steps before the content itself.
+    fn limit(&self) -> Duration {
+        let options = &self.route.options;
+        if options.protocol == Protocol::Smtp { options.timeout + EMAIL_CONFIRMATION_MAX } else { options.timeout }
+    }
+
     /// Sends a message. If the connection turns out to be dead, sends it once more on the next one: a retry would send
     /// it again too, but later, and at the cost of an attempt.
     pub(crate) async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
-        let limit = self.route.options.timeout;
-        let deadline = Instant::now() + CONNECTION_WAIT_MIN + limit;
+        let deadline = Instant::now() + CONNECTION_WAIT_MIN + self.limit();
         let first = match self.send_once(message).await {
             Err(Failed { error, by_dead_connection: true }) => error,
             sent => return sent.map_err(|failed| failed.error),
@@ -62,7 +70,7 @@ impl Link {
     async fn send_once(&self, message: &Outgoing) -> Result<(), Failed> {
         let _in_flight = self.sends.read().await;
         let session = self.session().await.map_err(|error| Failed { error, by_dead_connection: false })?;
-        session.send(message, self.route.options.timeout).await.inspect_err(|failed| {
+        session.send(message, self.limit()).await.inspect_err(|failed| {
             if failed.error.is_transient() {
                 self.hurry.notify_one();
             }
@@ -71,7 +79,7 @@ impl Link {
 
     /// Like [`Link::send`], for many messages. Only those that met a dead connection are sent once more.
     pub(crate) async fn send_all(&self, messages: &[&Outgoing]) -> Vec<Result<(), SendError>> {
-        let deadline = Instant::now() + CONNECTION_WAIT_MIN + self.route.options.timeout;
+        let deadline = Instant::now() + CONNECTION_WAIT_MIN + self.limit();
         let first = self.send_all_once(messages).await;
         let is_cut = |sent: &Result<(), Failed>| sent.as_ref().is_err_and(|failed| failed.by_dead_connection);
         let cut: Vec<&Outgoing> =
@@ -102,7 +110,7 @@ impl Link {
                     .collect();
             }
         };
-        let sent = session.send_all(messages, self.route.options.timeout).await;
+        let sent = session.send_all(messages, self.limit()).await;
         if sent.iter().any(|one| one.as_ref().is_err_and(|failed| failed.error.is_transient())) {
             self.hurry.notify_one();
         }

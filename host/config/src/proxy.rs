@@ -53,8 +53,7 @@ fn from_environment(reader: &Reader, environment: &Environment) -> Proxies {
     let proxy = |(name, url): (String, String)| Proxy::parse(&url).map_err(|why| wrong(&name, why)).ok();
     let [http, https] =
         ["HTTP_PROXY", "HTTPS_PROXY"].map(|name| variable(name).or(variable("ALL_PROXY")).and_then(proxy));
-    let (name, list) = variable("NO_PROXY").unwrap_or_default();
+    let (_, list) = variable("NO_PROXY").unwrap_or_default();
     let entries = list.split([',', ' ']).filter(|entry| !entry.is_empty());
-    let except = entries.filter_map(|entry| ProxyException::parse(entry).map_err(|why| wrong(&name, why)).ok());
-    Proxies { http, https, except: except.collect(), resolves_names: false }
+    Proxies { http, https, except: entries.map(ProxyException::from_variable).collect(), resolves_names: false }
 }

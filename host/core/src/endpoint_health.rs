@@ -4,6 +4,7 @@
 //! keeps its key's slot, which bounds the wasted claims.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
@@ -126,8 +127,8 @@ impl EndpointAttempt<'_> {
 /// weeks from one that failed once, weeks ago.
 #[derive(Debug, Default)]
 pub struct FailingEndpoints {
-    /// The first and the last call.
-    calls: BTreeMap<String, (Instant, Instant)>,
+    /// The first and the last call, and a hash of the last error.
+    calls: BTreeMap<String, (Instant, Instant, u64)>,
     next_cleanup: Option<Instant>,
 }
 
@@ -136,16 +137,22 @@ impl FailingEndpoints {
     pub fn called(&mut self, id: &str, failing_for: Option<Duration>, now: Instant) -> Duration {
         const GAP_MAX: Duration = Duration::from_secs(2 * 3600);
         if self.next_cleanup.is_none_or(|next| now >= next) {
-            self.calls.retain(|_, (_, last)| now < *last + GAP_MAX);
+            self.calls.retain(|_, (_, last, _)| now < *last + GAP_MAX);
             self.next_cleanup = Some(now + LASTING);
         }
         let Some(failing_for) = failing_for else {
             self.calls.remove(id);
             return Duration::ZERO;
         };
-        let (first, last) = self.calls.entry(id.to_owned()).or_insert((now, now));
+        let (first, last, _) = self.calls.entry(id.to_owned()).or_insert((now, now, 0));
         *last = now;
         now.saturating_duration_since(*first).min(failing_for)
+    }
+
+    /// Notes the error of a failing endpoint that was just called, and returns whether it differs from its last one.
+    pub fn has_new_error(&mut self, id: &str, error: &str) -> bool {
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(error);
+        self.calls.get_mut(id).is_some_and(|(.., last)| std::mem::replace(last, hash) != hash)
     }
 }
 

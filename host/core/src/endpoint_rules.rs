@@ -105,11 +105,16 @@ pub fn check_headers(headers: &BTreeMap<String, String>) -> Result<(), String> {
     )
 }
 
-/// Accepts the format and the sizes of Standard Webhooks.
+/// Accepts the format of Standard Webhooks, and any plain secret that another sender may have issued.
 pub fn check_secret(secret: &str) -> Result<(), String> {
-    let digits = secret.strip_prefix(SECRET_PREFIX).filter(|digits| !digits.contains(['\r', '\n']));
-    let key = digits.and_then(|digits| binary::from_base64(digits).ok()).unwrap_or_default();
-    require((24..=64).contains(&key.len()), "secret: use \"whsec_\" followed by 24 to 64 bytes in base64")
+    let is_plain = (8..=255).contains(&secret.len())
+        && consists_of(secret, |byte| matches!(byte, b' '..=b'~'))
+        && secret.trim() == secret;
+    let is_key = |digits| binary::from_base64(digits).is_ok_and(|key| (16..=128).contains(&key.len()));
+    require(
+        is_plain && secret.strip_prefix(SECRET_PREFIX).is_none_or(is_key),
+        "secret: use 8 to 255 ASCII characters; after \"whsec_\", use 16 to 128 bytes in base64",
+    )
 }
 
 pub fn check_grace(grace: Duration) -> Result<(), String> {

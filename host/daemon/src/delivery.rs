@@ -46,6 +46,12 @@ impl Delivery {
         if let Some(ignored) = proxy::ignored(&config.proxies) {
             warn!("{ignored}; {}", proxy::ADVICE);
         }
+        for entry in config.proxies.except.iter().filter(|entry| !entry.is_understood()) {
+            warn!(
+                "ignoring {:?} in NO_PROXY; write a domain, an address or a network such as 10.0.0.0/8",
+                entry.to_string()
+            );
+        }
         let databases = store.map(|store| store.seen_addresses.clone()).unwrap_or_default();
         databases.add(store.iter().flat_map(|store| store.addresses.iter().copied()));
         let options = plugin_options_beside(config, admin_address.into_iter().collect(), &databases);

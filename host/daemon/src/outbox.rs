@@ -7,7 +7,7 @@ use outboxd_base::handler::Handlers;
 use outboxd_core::Jitter;
 use outboxd_relay::delivery::{Relay, RelayOptions};
 use outboxd_relay::maintenance::purge::Retention;
-use outboxd_relay::maintenance::{Cadence, cancellations, purge, release_held};
+use outboxd_relay::maintenance::{Cadence, cancellations, purge, release_held, repaired_endpoints};
 use outboxd_relay::metrics::{self, Gauges, Metered, Recent, Snapshot};
 use outboxd_store::Store;
 use tokio_util::sync::CancellationToken;
@@ -58,6 +58,7 @@ impl OpenOutbox {
             )
         });
         tasks.start(|end| release_held::unorder_until(admin.clone(), handlers.clone(), cadence(end)));
+        tasks.start(|end| repaired_endpoints::resume_until(admin.clone(), handlers.clone(), cadence(end)));
         tasks.start(|end| purge::purge_until(admin.clone(), retention, cadence(end)));
         tasks.start(|end| cancellations::complete_until(admin.clone(), options.poll_interval, cadence(end)));
         tasks.start(|end| cancellations::purge_replace_keys_until(admin.clone(), cadence(end)));

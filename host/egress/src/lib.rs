@@ -29,6 +29,7 @@ pub mod secrets;
 mod server_tokens;
 mod tcp;
 
+pub use ::http::HeaderName;
 pub use outboxd_base::ip::{embedded_ipv4, embedded_ipv4 as faces, is_public};
 
 pub use self::broker_ids::SendIds;
@@ -53,10 +54,12 @@ pub use self::http::body::empty;
 pub use self::http::body::take;
 pub use self::http::connector::Connector;
 pub use self::http::dns::{Lookups, Resolve, SystemResolver};
+pub use self::http::endpoint::EndpointOptions;
 pub use self::http::failure::describe as describe_tls_error;
 pub use self::http::pool::Pools;
 pub use self::http::proxy::{Proxies, Proxy, ProxyException};
 pub use self::http::receipt::is_receipt;
+pub use self::http::signature::{SignatureFormat, SignatureTemplate};
 pub use self::http::timeouts::{Timeouts, Waits};
 pub use self::http::tls::client_config;
 pub use self::http::tls::{RootsBase, TlsRoots};

@@ -99,7 +99,7 @@ pub fn webhook_hmac_sha256(secret: &SecretString, data: &[u8]) -> Result<[u8; 32
     mac(&BASE64.decode(text.strip_prefix("whsec_").unwrap_or(text)).map_err(|_| WrongKind)?, data)
 }
 
-fn mac(key: &[u8], data: &[u8]) -> Result<[u8; 32], WrongKind> {
+pub(crate) fn mac(key: &[u8], data: &[u8]) -> Result<[u8; 32], WrongKind> {
     if key.is_empty() {
         return Err(WrongKind);
     }

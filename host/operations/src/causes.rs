@@ -4,8 +4,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_base::times;
+use outboxd_core::{MessageId, Reason};
 use outboxd_store::{Listed, OutboxAdmin, Search, StoreError};
 use serde::Serialize;
+use uuid::Uuid;
 
 use super::activity::Activity;
 use super::filter::UNDELIVERED;
@@ -58,13 +60,41 @@ pub async fn causes(store: &dyn OutboxAdmin, activity: &Activity, topics: &[Stri
     let (waiting, dead) = UNDELIVERED.split_at(UNDELIVERED.len() - 1);
     for states in [dead, waiting] {
         let search = Search { states: states.into(), topics: topics.into(), failed: true, ..Search::default() };
-        let limit = (COUNT_MAX - messages.len()).max(WAITING_MIN);
+        let limit = COUNT_MAX.saturating_sub(messages.len()).max(WAITING_MIN);
         let (scanned, listed) = store.scan_failures(&search, WINDOW, limit as u32).await?;
         more |= scanned.stopped_at.is_some();
         messages.extend(listed);
+        if states == dead {
+            add_other_reasons(store, search, scanned.stopped_at, &mut messages).await?;
+        }
     }
     messages.sort_by(|a, b| b.summary.id.cmp(&a.summary.id));
     Ok(Causes { groups: group(activity, &messages), more })
+}
+
+/// Continues a search that stopped at its limit, without the reasons that filled it. One disabled endpoint can have any
+/// number of dead letters.
+async fn add_other_reasons(
+    store: &dyn OutboxAdmin,
+    search: Search,
+    mut stopped_at: Option<MessageId>,
+    messages: &mut Vec<Listed>,
+) -> Result<(), StoreError> {
+    const WINDOWS_MAX: usize = 4;
+    for _ in 0..WINDOWS_MAX {
+        let count = |reason: &Reason| {
+            messages.iter().filter(|one| one.summary.reason.as_deref() == Some(reason.as_str())).count()
+        };
+        let reasons = Vec::from_iter(Reason::ALL.iter().copied().filter(|reason| count(reason) < WAITING_MIN / 2));
+        let Some(last) = stopped_at.and_then(|id| id.0.as_u128().checked_sub(1)).filter(|_| !reasons.is_empty()) else {
+            break;
+        };
+        let rest = Search { ids: Uuid::nil()..=Uuid::from_u128(last), reasons, ..search.clone() };
+        let (scanned, listed) = store.scan_failures(&rest, WINDOW, WAITING_MIN as u32).await?;
+        stopped_at = scanned.stopped_at;
+        messages.extend(listed);
+    }
+    Ok(())
 }
 
 /// The number of waiting messages that are grouped however many dead letters there are.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use outboxd_base::redact;
 use outboxd_base::times::now_ms;
-use outboxd_core::{CopyTopic, MessageId, State, endpoint_rules as rules};
+use outboxd_core::{CopyTopic, MessageId, State, endpoint_rules as rules, one_line};
 use outboxd_store::{
     Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, Extent, NewEndpoint, OutboxAdmin,
     Search, StoreError, new_endpoint_secret,
@@ -21,6 +21,9 @@ use super::bulk::{Broken, Done};
 use super::find;
 use super::replay::{Replay, Request};
 use crate::OperationError;
+
+/// The state of an enabled endpoint whose last attempt failed.
+pub const FAILING: &str = "failing";
 
 /// The longest ID, tenant or reason that is looked up or stored. Bytes.
 const TEXT_BYTES_MAX: usize = 255;
@@ -71,6 +74,40 @@ pub async fn list(
     let mut endpoints = store.list_endpoints(filter, after, limit.saturating_add(1)).await?;
     let next = next_page(&mut endpoints, limit).map(|last| last.id.clone());
     Ok(EndpointPage { endpoints: endpoints.into_iter().map(redacted).collect(), next })
+}
+
+/// Like [`list`], for a state as an operator names it. That may also be `failing`, which selects among the enabled ones.
+pub async fn list_by_state(
+    store: &dyn OutboxAdmin,
+    (tenant, state): (Option<&str>, Option<&str>),
+    after: Option<&str>,
+    limit: u32,
+) -> Result<EndpointPage, OperationError> {
+    let is_failing = state == Some(FAILING);
+    let parse = |text: &str| {
+        let unknown = format!("unknown endpoint state {:?}; use enabled, failing or disabled", one_line(text, 40));
+        text.parse().map_err(|_| OperationError::Invalid(unknown))
+    };
+    let state = if is_failing { Some(EndpointState::Enabled) } else { state.map(parse).transpose()? };
+    let filter = EndpointFilter { tenant: tenant.map(Into::into), state };
+    if !is_failing {
+        return list(store, &filter, after, limit).await;
+    }
+    let (mut endpoints, mut after) = (Vec::new(), after.map(String::from));
+    loop {
+        let page = list(store, &filter, after.as_deref(), 1000).await?;
+        endpoints.extend(page.endpoints.into_iter().filter(|endpoint| endpoint.failing_since_ms.is_some()));
+        after = page.next;
+        if after.is_none() || endpoints.len() > limit as usize {
+            let next = next_page(&mut endpoints, limit).map(|last| last.id.clone());
+            return Ok(EndpointPage { endpoints, next });
+        }
+    }
+}
+
+/// Splits topic patterns that an operator has typed, since a comma in one would silently match nothing.
+pub fn split_topics<'a>(texts: impl Iterator<Item = &'a str>) -> Vec<String> {
+    texts.flat_map(|text| text.split(',')).map(|pattern| pattern.trim().to_owned()).collect()
 }
 
 /// Loads an endpoint. If `tenant` is given, another tenant's endpoint is reported as missing.
@@ -140,10 +177,10 @@ pub async fn update(
     if fields.is_empty() {
         return Err(OperationError::Invalid("nothing to update; pass a new URL, topics or headers".into()));
     }
-    let (detail, has_new_url) = (format!(": {}", fields.join(", ")), url.is_some());
+    let (detail, has_url) = (format!(": {}", fields.join(", ")), url.is_some());
     change(store, person, endpoint, "update-endpoint", &detail, EndpointChange::Update { url, topics, headers })
         .await?;
-    if has_new_url {
+    if has_url && store.endpoint(&endpoint.id).await?.is_some_and(|new| new.revision != endpoint.revision) {
         resume(store, endpoint).await?;
     }
     Ok(())
@@ -185,11 +222,11 @@ pub async fn disable(
 
 pub async fn enable(store: &dyn OutboxAdmin, person: &Person, endpoint: &Endpoint) -> Result<(), OperationError> {
     change(store, person, endpoint, "enable-endpoint", "", EndpointChange::Enable).await?;
-    resume(store, endpoint).await
+    Ok(resume(store, endpoint).await?)
 }
 
-/// Enables an endpoint and redrives its dead letters, and returns how many. They include everything that it missed while it
-/// was disabled. Expired and discarded ones stay dead. After an error, it is safe to repeat.
+/// Enables an endpoint, resends its dead letters and waiting retries, and returns how many. They include everything that it
+/// missed while it was disabled. Expired and discarded ones stay dead. After an error, it is safe to repeat.
 pub async fn enable_and_resend(
     store: &dyn OutboxAdmin,
     person: &Person,
@@ -205,7 +242,7 @@ pub async fn enable_and_resend(
         wait_for_attempts(store, endpoint).await?;
     }
     change(store, person, endpoint, "enable-endpoint", "", EndpointChange::Enable).await?;
-    let terms = [("state", "dead")].into_iter().collect();
+    let terms = [("state", "dead"), ("state", "pending")].into_iter().collect();
     let request = Request { terms, endpoint: Some(endpoint.id.clone()), missed: true, spacing, ..Request::default() };
     let replay = Replay::new(store, request, Vec::new(), now_ms()).await?;
     let selection = replay.select(store, usize::MAX).await?;
@@ -277,7 +314,7 @@ async fn change(
 }
 
 /// Ends the pause of the endpoint's circuit breaker, so that a repaired endpoint is tried at once.
-async fn resume(store: &dyn OutboxAdmin, endpoint: &Endpoint) -> Result<(), OperationError> {
+pub(crate) async fn resume(store: &dyn OutboxAdmin, endpoint: &Endpoint) -> Result<(), StoreError> {
     for topic in store.ordered_topics().await? {
         if CopyTopic::is_for_endpoints(&topic) {
             store.resume_key(&topic, &endpoint.id).await?;

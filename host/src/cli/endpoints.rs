@@ -75,7 +75,7 @@ pub enum EndpointsCommand {
     Enable {
         #[command(flatten)]
         endpoint: Id,
-        /// Also redrive its dead letters, except expired and discarded ones
+        /// Also send its dead letters and waiting retries now, except expired and discarded ones
         #[arg(long)]
         resend: bool,
         /// Resend at this rate, such as 20/s or 30/m
@@ -108,8 +108,8 @@ impl Id {
 
 #[derive(Debug, Args)]
 pub struct Fields {
-    /// Topic or pattern that the endpoint receives, such as 'orders.*'. Repeat to list all. A new endpoint without any
-    /// receives every topic
+    /// Topic or pattern that the endpoint receives, such as 'orders.*'. Repeat it or use commas to list all. A new
+    /// endpoint without any receives every topic
     #[arg(long = "topic", value_name = "PATTERN")]
     topics: Vec<String>,
     /// Extra header for each request. Repeat to list all
@@ -124,14 +124,15 @@ impl Fields {
         let Some(headers) = self.headers.iter().map(header).collect() else {
             return Err(WrongSettings::one("write each --header as NAME=VALUE, for example x-api-key=abc"));
         };
-        let topics = Some(self.topics).filter(|topics| !topics.is_empty());
+        let topics =
+            Some(endpoints::split_topics(self.topics.iter().map(String::as_str))).filter(|topics| !topics.is_empty());
         Ok(Update { url, topics, headers: (!self.headers.is_empty()).then_some(headers) })
     }
 }
 
 #[derive(Debug, Args)]
 pub struct Secret {
-    /// Import the whsec_… secret in this file instead of generating one; "-" reads standard input
+    /// Import the secret in this file instead of generating one; "-" reads standard input
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
     /// Print JSON

@@ -3,20 +3,19 @@
 use clap::Args;
 use outboxd_admin::operations::endpoints;
 use outboxd_core::{MessageId, one_line};
-use outboxd_store::{Endpoint, EndpointDelivery, EndpointFilter, EndpointState, OutboxAdmin};
+use outboxd_store::{Endpoint, EndpointDelivery, EndpointState, OutboxAdmin};
 use serde::Serialize;
 
 use super::endpoints::Id;
 use super::output::{self, moment, relative};
 use super::replay::error;
-use super::settings::parsed;
 
 #[derive(Debug, Args)]
 pub struct ListArgs {
     /// Show only the endpoints of this tenant
     #[arg(long)]
     tenant: Option<String>,
-    /// Show only endpoints in this state: enabled or disabled
+    /// Show only endpoints in this state: enabled, failing or disabled
     #[arg(long)]
     state: Option<String>,
     /// Show at most this many endpoints
@@ -53,9 +52,8 @@ struct WithDeliveries<'a> {
 }
 
 pub async fn list(store: &dyn OutboxAdmin, args: ListArgs) -> anyhow::Result<()> {
-    let state = args.state.as_deref().map(parsed::<EndpointState>).transpose()?;
-    let filter = EndpointFilter { tenant: args.tenant, state };
-    let page = endpoints::list(store, &filter, args.after.as_deref(), args.limit).await.map_err(error)?;
+    let filter = (args.tenant.as_deref(), args.state.as_deref());
+    let page = endpoints::list_by_state(store, filter, args.after.as_deref(), args.limit).await.map_err(error)?;
     let head = ["tenant", "state", "topics", "id and url"];
     output::list("endpoints", page.endpoints, args.limit, args.json, &head, endpoint_row)?;
     note_next(page.next);
@@ -90,7 +88,7 @@ fn note_next(next: Option<String>) {
 
 fn health(endpoint: &Endpoint) -> &'static str {
     match (endpoint.state, endpoint.failing_since_ms) {
-        (EndpointState::Enabled, Some(_)) => "failing",
+        (EndpointState::Enabled, Some(_)) => endpoints::FAILING,
         (state, _) => state.as_str(),
     }
 }

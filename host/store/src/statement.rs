@@ -108,7 +108,7 @@ macro_rules! with_common_names {
             listed statuses checkpoint keep interventions tallies replay_facts oldest_delivery insert_copies
             cancellations cancelled descendants spared cancel_remove cancel_free_keys cancel_expire cancel_record cancel_forget purge_replacements
             schedules register_schedule record_tick publish_tick
-            endpoint_of_tenants endpoint_targets endpoint_show endpoint_list endpoint_deliveries endpoint_health endpoint_counts
+            endpoint_of_tenants endpoint_targets endpoint_show endpoint_list endpoint_deliveries endpoint_health endpoint_counts endpoint_repaired
             endpoint_publish endpoint_add endpoint_update endpoint_rotate endpoint_disable endpoint_enable endpoint_delete
         }
     };

@@ -12,5 +12,5 @@ begin
     set state = 'enabled', disabled_at = null, disabled_reason = null, failing_since = null, last_error = null,
         revision = revision + 1, updated_at = utc_timestamp(6)
     where id = old_id
-        and state = 'disabled';
+        and (state = 'disabled' or failing_since is not null);
 end;

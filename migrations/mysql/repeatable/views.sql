@@ -37,7 +37,8 @@ select
         null
     ) as http_status,
     if(
-        json_extract(m.history, concat('$[', greatest(json_length(m.history), 1) - 1, '].unanswered')) is null,
+        json_extract(m.history, concat('$[', greatest(json_length(m.history), 1) - 1, '].unanswered')) is null
+            or json_extract(m.history, concat('$[', greatest(json_length(m.history), 1) - 1, '].http_status')) is null,
         json_unquote(json_extract(m.history, concat('$[', greatest(json_length(m.history), 1) - 1, '].response'))),
         null
     ) as response,

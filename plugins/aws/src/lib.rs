@@ -51,8 +51,13 @@ fn settings() -> Result<Settings, Failure> {
 }
 
 fn entry<'a>(message: &'a Message, settings: &Settings, traceparent: Option<String>) -> Result<Entry<'a>, Failure> {
-    let fields =
-        Fields { id: &message.id, topic: &message.topic, key: message.key.as_deref(), headers: &message.headers, outbox: context::outbox };
+    let fields = Fields {
+        id: &message.id,
+        topic: &message.topic,
+        key: message.key.as_deref(),
+        headers: &message.headers,
+        outbox: context::outbox,
+    };
     let target = settings.target(&fields).map_err(cancel)?;
     let message = Outgoing::new(&fields, &message.payload, settings, target.is_fifo(), traceparent).map_err(cancel)?;
     Ok(Entry { target, message })

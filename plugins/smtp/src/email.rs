@@ -50,11 +50,30 @@ fn add_from_payload(fields: &mut BTreeMap<&str, Box<RawValue>>, payload: &[u8]) 
     let recipients = ["to", "cc", "bcc", "reply_to"].into_iter().filter(|_| !has_recipients);
     let content = ["text", "html", "attachments"].into_iter().filter(|_| !has_content);
     for name in recipients.chain(content).chain(["subject"]) {
-        if let Some(value) = payload.get(name) {
+        let spelled_otherwise =
+            || payload.iter().find(|(given, _)| is_spelling_of(given, name)).map(|(_, value)| value);
+        if let Some(value) = payload.get(name).or_else(spelled_otherwise) {
             fields.entry(name).or_insert_with(|| (*value).to_owned());
         }
     }
     Ok(())
+}
+
+/// Accepts `replyTo`, `ReplyTo` and `reply-to` for `reply_to`, as other languages' serializers write it.
+fn is_spelling_of(given: &str, name: &str) -> bool {
+    given.replace(['_', '-'], "").eq_ignore_ascii_case(&name.replace('_', ""))
+}
+
+/// Lists the fields of a payload that is the email itself, and that neither an email has nor a setting uses.
+pub fn ignored_fields(message: &Message, settings: &[(String, String)]) -> Vec<String> {
+    const FIELDS: [&str; 8] = ["to", "cc", "bcc", "reply_to", "subject", "text", "html", "attachments"];
+    let is_event = settings.iter().any(|(name, _)| ["to", "text", "html"].contains(&name.as_str()));
+    let payload: Object<'_> = serde_json::from_slice(&message.payload).ok().filter(|_| !is_event).unwrap_or_default();
+    let is_used = |given: &str| {
+        FIELDS.iter().any(|name| is_spelling_of(given, name))
+            || settings.iter().any(|(_, value)| value.contains(&format!("{{payload.{given}")))
+    };
+    payload.keys().filter(|given| !is_used(given)).map(ToString::to_string).collect()
 }
 
 fn raw(value: Value) -> Box<RawValue> {
@@ -68,16 +87,22 @@ mod tests {
     fn email(settings: &[(&str, &str)], payload: &str) -> Result<Value, String> {
         let entries = [("broker", "mail"), ("from", "shop@a.test")].iter().chain(settings);
         let settings = Settings::parse(entries.map(|(name, value)| (name.to_string(), value.to_string())))?;
-        let message = Message {
-            id: "m-1".into(),
-            topic: "orders".into(),
-            key: None,
-            payload: payload.into(),
-            headers: vec![],
-            attempt: 1,
-            created_at_ms: 0,
-        };
-        Ok(serde_json::from_slice(&outgoing(&message, &settings)?.body.unwrap()).unwrap())
+        Ok(serde_json::from_slice(&outgoing(&message(payload), &settings)?.body.unwrap()).unwrap())
+    }
+
+    fn message(payload: &str) -> Message {
+        let (id, topic, payload) = ("m-1".into(), "orders".into(), payload.into());
+        Message { id, topic, key: None, payload, headers: vec![], attempt: 1, created_at_ms: 0 }
+    }
+
+    #[test]
+    fn a_field_is_used_in_any_spelling_or_else_reported() {
+        let payload = r#"{"To": "a@a.test", "replyTo": "b@a.test", "order": 7, "tags": []}"#;
+        let ignored = |name: &str, value: &str| ignored_fields(&message(payload), &[(name.into(), value.into())]);
+
+        assert_eq!(email(&[], payload).unwrap(), json!({"from_name": "", "to": "a@a.test", "reply_to": "b@a.test"}));
+        assert_eq!(ignored("subject", "Order {payload.order}"), ["tags"]);
+        assert_eq!(ignored("text", "Hello"), [""; 0]);
     }
 
     #[test]

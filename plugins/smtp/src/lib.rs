@@ -5,7 +5,7 @@ mod email;
 mod settings;
 mod template;
 
-use outboxd_plugin::{Failure, Message, broker, cancel, retry};
+use outboxd_plugin::{Failure, Message, broker, cancel, logging, retry};
 
 use crate::settings::Settings;
 
@@ -13,12 +13,17 @@ outboxd_plugin::raw_handler!(deliver);
 
 fn deliver(message: &Message) -> Result<(), Failure> {
     // An operator can fix the settings, so they are no reason to give up on a message.
-    let settings = Settings::parse(outboxd_plugin::settings()?).map_err(|why| retry(why, None))?;
+    let entries = outboxd_plugin::settings()?;
+    let ignored = email::ignored_fields(message, &entries);
+    let settings = Settings::parse(entries).map_err(|why| retry(why, None))?;
     let name = &settings.broker;
     // The contract has no protocol for SMTP.
     if broker::protocol_of(name).is_some() {
         let advice = format!(r#"give it an smtp:// URL; in a test case, add "brokers": {{{name:?}: "smtp"}}"#);
         return Err(retry(format!("broker {name:?} is not an SMTP server: {advice}"), None));
+    }
+    if !ignored.is_empty() {
+        logging::log(logging::Level::Warn, "", &format!("an email has no fields {ignored:?}, so they were left out"));
     }
     broker::send(name, &email::outgoing(message, &settings).map_err(cancel)?)
 }

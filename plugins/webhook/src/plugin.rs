@@ -64,7 +64,13 @@ impl Guest for Webhook {
 }
 
 fn fields(message: &Message) -> Fields<'_> {
-    Fields { id: &message.id, topic: &message.topic, key: message.key.as_deref(), headers: &message.headers, outbox: context::outbox }
+    Fields {
+        id: &message.id,
+        topic: &message.topic,
+        key: message.key.as_deref(),
+        headers: &message.headers,
+        outbox: context::outbox,
+    }
 }
 
 fn headers(

@@ -67,7 +67,7 @@ fn tls_runs_through_the_tunnel_and_the_certificate_is_verified() {
         let settings = format!("extra_ca = [{:?}]\n[proxy]\nfrom_environment = true", certificate("ca.pem"));
         let stage = posting_to(&format!("https://127.0.0.1:{}/hook", front.port), "", &settings);
 
-        let relay = stage.relay_in(&[("https_proxy", &login(&proxy)), ("no_proxy", "a.test, 10.0.0.0/8,")]);
+        let relay = stage.relay_in(&[("https_proxy", &login(&proxy)), ("no_proxy", "a.test, <local>, 10.0.0.0/8,")]);
 
         match error {
             None => drop(stage.deliver("orders")),

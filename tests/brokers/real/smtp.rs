@@ -190,7 +190,7 @@ fn a_partly_rejected_email_goes_to_nobody_unless_that_is_allowed() {
 #[test]
 fn an_unconfirmed_email_is_retried_with_the_same_message_id() {
     let post = Post::start("");
-    post.configure("smtp", PASSWORD, "timeout = '3s'");
+    post.settings(&format!("{FROM}\n[limits]\ndeadline = '4s'"));
     let _relay = post.stage.relay();
 
     let ids = ["cut", "slow"].map(|subject| post.publish(json!("ada@a.test"), subject));
@@ -201,6 +201,29 @@ fn an_unconfirmed_email_is_retried_with_the_same_message_id() {
             post.emails().into_iter().filter(|email| email["headers"]["message-id"] == format!("<{id}@shop.test>"));
         assert!(copies.count() >= 2 && shown["attempts"].as_u64() >= Some(2), "{shown:#}");
     }
+}
+
+#[test]
+fn an_email_whose_confirmation_takes_longer_than_the_timeout_is_sent_once() {
+    let post = Post::start("");
+    post.configure("smtp", PASSWORD, "timeout = '3s'");
+    let _relay = post.stage.relay();
+
+    post.deliver(json!({"to": "ada@a.test", "subject": "scanned", "text": "Hello"}));
+
+    assert_eq!(post.emails().len(), 1);
+}
+
+#[test]
+fn empty_optional_fields_count_as_absent() {
+    let post = Post::start("");
+    let _relay = post.stage.relay();
+
+    let payload = json!({"to": ["ada@a.test", ""], "cc": "", "replyTo": "b@a.test", "text": "Hello", "html": "", "attachments": ""});
+    let (_, email) = post.deliver(payload);
+
+    assert_eq!((&email["to"], &email["headers"]["reply-to"]), (&json!(["ada@a.test"]), &json!("b@a.test")));
+    assert!(email["headers"]["content-type"].as_str().unwrap().starts_with("text/plain"), "{email}");
 }
 
 #[test]

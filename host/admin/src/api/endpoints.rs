@@ -9,7 +9,7 @@ use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{FromRequestParts, Path, Query, State};
 use axum::http::request::Parts;
 use axum::{Extension, Json};
-use outboxd_store::{Endpoint, EndpointFilter};
+use outboxd_store::Endpoint;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -70,7 +70,7 @@ impl Paging {
 pub struct Filter {
     /// The exact name of a tenant.
     tenant: Option<String>,
-    /// `enabled` or `disabled`.
+    /// `enabled`, `disabled`, or `failing` for enabled endpoints whose last attempt failed.
     state: Option<String>,
 }
 
@@ -82,9 +82,8 @@ pub async fn list_endpoints(
     paging: Result<Query<Paging>, QueryRejection>,
 ) -> Result<Json<EndpointPage>, Problem> {
     let (Query(Filter { tenant, state }), Query(paging)) = (filter?, paging?);
-    let state = state.as_deref().map(str::parse).transpose().map_err(Problem::BadRequest)?;
-    let filter = EndpointFilter { tenant, state };
-    Ok(Json(endpoints::list(&*admin.store, &filter, paging.after.as_deref(), paging.limit()).await?))
+    let filter = (tenant.as_deref(), state.as_deref());
+    Ok(Json(endpoints::list_by_state(&*admin.store, filter, paging.after.as_deref(), paging.limit()).await?))
 }
 
 /// Get an endpoint

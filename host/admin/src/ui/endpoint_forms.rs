@@ -85,7 +85,7 @@ fn update(fields: &Fields) -> Result<Update, Problem> {
         lines("headers").map(|lines| lines.map(header).collect::<Result<_, _>>()).transpose()?;
     Ok(Update {
         url: fields.one("url").map(|url| url.trim().into()),
-        topics: lines("topics").map(|lines| lines.map(Into::into).collect()),
+        topics: lines("topics").map(endpoints::split_topics),
         headers: match fields.one("no_headers") {
             Some(_) => Some(BTreeMap::new()),
             None => headers.filter(|headers| !headers.is_empty()),

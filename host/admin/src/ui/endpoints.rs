@@ -3,7 +3,7 @@
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use maud::{Markup, html};
-use outboxd_store::{Endpoint, EndpointFilter, EndpointState};
+use outboxd_store::Endpoint;
 
 use super::context::{csrf_field, outbox_field, relative, url};
 use super::endpoint::{health, path};
@@ -11,7 +11,6 @@ use super::frame::{Page, Shown};
 use super::layout::{link, moment, text};
 use super::notice;
 use crate::Admin;
-use crate::error::Problem;
 use crate::operations::format::sentence;
 use crate::operations::{OperationError, endpoints};
 use crate::query::Fields;
@@ -26,11 +25,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         return Ok(Page::new("Endpoints", html! { h1 { "Endpoints" } p.panel.empty { (sentence(&why)) "." } }));
     }
     let (tenant, state, after) = (fields.one("tenant"), fields.one("state"), fields.one("after"));
-    let filter = EndpointFilter {
-        tenant: tenant.map(Into::into),
-        state: state.map(str::parse).transpose().map_err(Problem::BadRequest)?,
-    };
-    let found = endpoints::list(&*admin.store, &filter, after, PAGE).await?;
+    let found = endpoints::list_by_state(&*admin.store, (tenant, state), after, PAGE).await?;
     let page = |after: Option<&str>| link("/endpoints", &[("tenant", tenant), ("state", state), ("after", after)]);
     let body = html! {
         h1 { "Endpoints" }
@@ -40,8 +35,8 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
             label { "Tenant" input name="tenant" value=(tenant.unwrap_or_default()); }
             label { "State" select name="state" {
                 option value="" { "any" }
-                @for one in [EndpointState::Enabled, EndpointState::Disabled] {
-                    option selected[filter.state == Some(one)] { (one.as_str()) }
+                @for one in ["enabled", endpoints::FAILING, "disabled"] {
+                    option selected[state == Some(one)] { (one) }
                 }
             } }
             button { "Show" }

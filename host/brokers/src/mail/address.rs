@@ -12,15 +12,16 @@ const ADDRESS_BYTES_MAX: usize = 254;
 /// Far more than an email may have. It bounds the work for a long list.
 const LIST_MAX: usize = 1000;
 
-/// Reads one mailbox or a list of them.
+/// Reads one mailbox or a list of them. Empty addresses are left out.
 pub(super) fn mailboxes(value: Option<Value>) -> Result<Vec<Mailbox>, String> {
+    let is_given = |value: &&Value| *value != "" && value["address"] != "";
     match value {
         None => Ok(vec![]),
         Some(Value::Array(values)) if values.len() > LIST_MAX => {
             Err(format!("{} addresses are too many", values.len()))
         }
-        Some(Value::Array(values)) => values.iter().map(mailbox).collect(),
-        Some(value) => Ok(vec![mailbox(&value)?]),
+        Some(Value::Array(values)) => values.iter().filter(is_given).map(mailbox).collect(),
+        Some(value) => [&value].into_iter().filter(is_given).map(mailbox).collect(),
     }
 }
 

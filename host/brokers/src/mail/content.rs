@@ -86,6 +86,7 @@ impl Part {
 impl File {
     fn new(attachment: Attachment) -> Result<File, String> {
         let Attachment { filename, mut content, content_type, content_id } = attachment;
+        let [content_type, content_id] = [content_type, content_id].map(|text| text.filter(|text| !text.is_empty()));
         let wrong = |rule: &str| format!("attachment {:?}: {rule}", safe_text(&filename, 100));
         let name = single_line(&filename);
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) {

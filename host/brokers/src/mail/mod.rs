@@ -71,7 +71,11 @@ impl Mail {
         if let Some(line) = head.lines().find(|line| line.len() > LINE_BYTES_MAX) {
             return Err(format!("header {:?} has a word that is too long for an email", safe_text(line, 40)));
         }
-        let content = Content::new(fields.take("text")?, fields.take("html")?, fields.take("attachments")?)?;
+        // An email may consist of its subject alone.
+        let is_blank = ["text", "html"].iter().any(|name| fields.0.get(*name).is_some_and(|value| value == ""));
+        let html: Option<String> = fields.take("html")?;
+        let text = fields.take("text")?.or((is_blank && html.is_none()).then(String::new));
+        let content = Content::new(text, html, fields.take("attachments")?)?;
         Ok(Mail { sender, recipients, message_id, head, content })
     }
 
@@ -98,9 +102,9 @@ impl Fields {
         }
     }
 
-    /// `null` counts as absent.
+    /// `null` counts as absent, and so does the empty string that Go and Django write instead.
     fn take<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>, String> {
-        serde_json::from_value(self.0.remove(name).unwrap_or_default())
+        serde_json::from_value(self.0.remove(name).filter(|value| value != "").unwrap_or_default())
             .map_err(|error| format!("field {name:?}: {}", one_line(&error.to_string(), 200)))
     }
 }

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
+use crate::endpoint_rules::TENANT_HEADER;
 use crate::follow_up::DEAD_LETTER_HEADER;
-use crate::{Draft, ERROR_BYTES_MAX, Message, Reason, safe_text};
+use crate::{CopyTopic, Draft, ERROR_BYTES_MAX, EndpointCopy, Message, Reason, safe_text};
 
 /// Builds the event for `topic`. Returns `None` if the message is such an event or descends from one, since a failing
 /// handler of events would otherwise loop. `error` must be redacted.
@@ -14,13 +15,19 @@ pub fn dead_letter_event(topic: &str, message: &Message, reason: Reason, error: 
         return None;
     }
     let id = message.id.to_string();
-    let data = json!({
+    let mut data = json!({
         "id": id,
         "topic": &*message.topic,
         "key": message.key,
         "reason": reason.as_str(),
         "error": safe_text(error, ERROR_BYTES_MAX),
     });
+    if CopyTopic::is_for_endpoints(&message.topic) {
+        let tenant = message.headers.iter().find(|(name, _)| name == TENANT_HEADER).map(|(_, tenant)| tenant);
+        data["tenant"] = json!(tenant);
+        data["endpoint_id"] = json!(message.key);
+        data["message_id"] = json!(EndpointCopy::restore(message).id.to_string());
+    }
     Some(Draft {
         topic: topic.into(),
         payload: json!({ "type": "outboxd.message.dead", "data": data }).to_string(),

@@ -138,9 +138,10 @@ impl CallEgress {
         }
     }
 
-    /// The status and the redacted start of the response to the last request.
+    /// The status and the redacted start of the response to the last request. Customers see those of an endpoint copy, so
+    /// there only requests to the endpoint count.
     pub fn last_response(&self) -> (Option<u16>, Option<String>) {
-        self.last_response.shown()
+        if self.recipient.is_some() { self.last_response.shown_to_customer() } else { self.last_response.shown() }
     }
 }
 

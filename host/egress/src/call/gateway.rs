@@ -11,7 +11,9 @@ use crate::credentials::Credentials;
 use crate::guard::policy::EgressPolicy;
 use crate::http::certificate_pools::CertificatePools;
 use crate::http::connector::Connector;
+use crate::http::endpoint::EndpointRoute;
 use crate::http::pool::{Pool, Pools};
+use crate::http::signature::SignatureFormat;
 use crate::mock::http::Script;
 use crate::secrets::Secrets;
 
@@ -29,6 +31,8 @@ pub struct Gateway {
     pub(crate) transport: Transport,
     /// Opens HTTP connections. Its address checks also apply to raw TCP.
     pub(crate) connector: Connector,
+    pub(crate) endpoint_route: Option<EndpointRoute>,
+    pub(crate) endpoint_signature: Option<SignatureFormat>,
     pub(crate) brokers: Brokers,
     /// Records the exchanges, if recording is enabled.
     pub(crate) exchanges: Option<Arc<Exchanges>>,
@@ -61,6 +65,8 @@ impl Gateway {
             credentials: Arc::new(settings_credentials(settings)),
             transport: Transport::Network(Pool::new(pools)),
             connector,
+            endpoint_route: None,
+            endpoint_signature: None,
             brokers,
             exchanges: None,
         })

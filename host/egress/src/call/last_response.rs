@@ -8,12 +8,21 @@ use outboxd_base::redact::Redactor;
 use outboxd_core::{Clues, request_line};
 use parking_lot::Mutex;
 
+use super::error::EgressError;
+
 /// The record keeps this much of the start of a response. Bytes.
 const EXCERPT_BYTES_MAX: usize = 1 << 10;
 
-/// The request that was last started or last got a response.
+/// What a customer is shown for a request that was still waiting when the call ended.
+const TIMED_OUT: &str = "No response: the request timed out";
+
 #[derive(Default)]
-pub(crate) struct LastResponse(Mutex<Option<Arc<Record>>>);
+pub(crate) struct LastResponse {
+    /// The request that was last started or last got a response.
+    last: Mutex<Option<Arc<Record>>>,
+    /// The last request to the customer's endpoint.
+    to_endpoint: Mutex<Option<Arc<Record>>>,
+}
 
 /// One request, and the status and the start of its response.
 #[derive(Default)]
@@ -24,46 +33,85 @@ pub(crate) struct Record {
     response: Mutex<(Option<u16>, Vec<u8>)>,
     /// The redacted `Location` of a redirect.
     location: OnceLock<String>,
+    /// Why there is no response, in words that name nothing internal.
+    failure: OnceLock<&'static str>,
     redactor: Redactor,
 }
 
 impl LastResponse {
     pub(crate) fn ask(&self, method: &Method, url: &str, redactor: &Redactor) -> Arc<Record> {
         let (method, url, redactor) = (method.clone(), url.into(), redactor.clone());
-        let record = Arc::new(Record { method, url, response: Mutex::default(), location: OnceLock::new(), redactor });
-        *self.0.lock() = Some(record.clone());
+        let record = Arc::new(Record { method, url, redactor, ..Record::default() });
+        *self.last.lock() = Some(record.clone());
         record
+    }
+
+    pub(crate) fn mark_as_to_endpoint(&self, record: &Arc<Record>) {
+        *self.to_endpoint.lock() = Some(record.clone());
     }
 
     pub(crate) fn begin(&self, record: &Arc<Record>, status: u16) {
         record.response.lock().0 = Some(status);
-        *self.0.lock() = Some(record.clone());
+        *self.last.lock() = Some(record.clone());
     }
 
-    /// The last request, for the history of a failed attempt. A request that the host refused does not count as
-    /// unanswered.
+    /// The last request, or the one to the endpoint if that failed, for the history of a failed attempt. A request that the
+    /// host refused does not count as unanswered.
     pub(crate) fn clues(&self, was_refused: bool) -> Option<Box<Clues>> {
-        let record = self.0.lock().clone()?;
+        let to_endpoint = self.to_endpoint.lock().clone();
+        let was_accepted = to_endpoint.as_ref().is_some_and(|record| matches!(record.status(), Some(200..300)));
+        let record = to_endpoint.filter(|_| !was_accepted).or_else(|| self.last.lock().clone())?;
         let request = Some(shown_request(&record.method, &record.url, &record.redactor));
-        let unanswered = record.response.lock().0.is_none() && !was_refused;
+        let unanswered = record.status().is_none() && !was_refused && !was_accepted;
         Some(Box::new(Clues { request, unanswered, trace_id: None }))
     }
 
     /// Says where the last response redirects to, if it does.
     pub(crate) fn redirect(&self) -> Option<String> {
-        Some(format!("redirected to {}", self.0.lock().as_ref()?.location.get()?))
+        Some(format!("redirected to {}", self.last.lock().as_ref()?.location.get()?))
     }
 
     /// The status and the redacted start of the body.
     pub(crate) fn shown(&self) -> (Option<u16>, Option<String>) {
-        let Some(record) = self.0.lock().clone() else { return (None, None) };
-        let (status, excerpt) = &*record.response.lock();
-        let redacted = || record.redactor.redact(&String::from_utf8_lossy(excerpt));
-        (*status, (!excerpt.is_empty()).then(|| outboxd_core::safe_text(&redacted(), EXCERPT_BYTES_MAX)))
+        self.last.lock().as_ref().map(|record| record.shown()).unwrap_or_default()
+    }
+
+    /// The same for the request to the endpoint, or else why it got no response. Its customer may see this.
+    pub(crate) fn shown_to_customer(&self) -> (Option<u16>, Option<String>) {
+        match &*self.to_endpoint.lock() {
+            None => (None, None),
+            Some(record) if record.status().is_some() => record.shown(),
+            Some(record) => (None, Some(record.failure.get().copied().unwrap_or(TIMED_OUT).into())),
+        }
     }
 }
 
 impl Record {
+    fn status(&self) -> Option<u16> {
+        self.response.lock().0
+    }
+
+    fn shown(&self) -> (Option<u16>, Option<String>) {
+        let (status, excerpt) = &*self.response.lock();
+        let redacted = || self.redactor.redact(&String::from_utf8_lossy(excerpt));
+        (*status, (!excerpt.is_empty()).then(|| outboxd_core::safe_text(&redacted(), EXCERPT_BYTES_MAX)))
+    }
+
+    pub(crate) fn fail(&self, error: &EgressError) {
+        use EgressError::*;
+        self.failure.get_or_init(|| match error {
+            // Telling these two apart would reveal which internal names exist.
+            Denied(_) | Dns(_) => "No response: the host does not exist or is not allowed",
+            Connect(_) | ConnectTimeout => "No response: could not connect",
+            Tls(_) => "No response: the TLS handshake failed",
+            Certificate(_) => "No response: the TLS certificate is invalid or not trusted",
+            FirstByteTimeout | BetweenBytesTimeout | Timeout => TIMED_OUT,
+            Closed(_) | UploadCut(_) => "No response: the connection was closed",
+            Protocol(_) => "No response: the server did not send valid HTTP",
+            _ => "No response: the request could not be sent",
+        });
+    }
+
     /// Keeps `Location` masked like the URL of a request, since it often repeats that URL or adds a login token.
     pub(crate) fn keep_location(&self, headers: &HeaderMap) {
         let Some(location) = headers.get(LOCATION).filter(|location| !location.is_empty()) else { return };

@@ -21,16 +21,33 @@ pub(super) const LIFETIME_DEFAULT: Duration = Duration::from_secs(600);
 const ASSERTION_TYPE: (&str, &str) =
     ("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer");
 
+/// RFC 6749 (2.3.1) has the parts of a Basic header form-encoded. Otherwise a "+" in a secret arrives as a space. Many servers
+/// don't decode them, so a rejected client tries again without.
 pub(super) async fn fetch(client: &TokenClient, options: &OAuth2) -> Result<(Proof, Duration), FetchError> {
+    let encoded = |part: &str| percent::encoded(part.as_bytes(), b"-._~");
+    let fetched = request(client, options, encoded).await;
+    let ClientAuth::SecretInHeader(secret) = &options.client_auth else { return fetched };
+    let is_ambiguous = [options.client_id.as_str(), secret.expose()].iter().any(|part| encoded(part) != *part);
+    match fetched {
+        Err(error) if error.is_rejection && is_ambiguous => {
+            request(client, options, str::to_owned).await.or(Err(error))
+        }
+        fetched => fetched,
+    }
+}
+
+async fn request(
+    client: &TokenClient,
+    options: &OAuth2,
+    encode: fn(&str) -> String,
+) -> Result<(Proof, Duration), FetchError> {
     let OAuth2 { endpoint, client_id, client_auth, params } = options;
     let mut request = Request::builder().header(ACCEPT, "application/json");
     let signed;
     let mut form = vec![("grant_type", "client_credentials"), ("client_id", client_id.as_str())];
     match client_auth {
         ClientAuth::SecretInHeader(secret) => {
-            // Both parts are form-encoded first (RFC 6749, 2.3.1). Otherwise a "+" in a secret arrives as a space.
-            let parts = [client_id.as_str(), secret.expose()].map(|part| percent::encoded(part.as_bytes(), b"-._~"));
-            let basic = STANDARD.encode(parts.join(":"));
+            let basic = STANDARD.encode([client_id.as_str(), secret.expose()].map(encode).join(":"));
             client.conceal(&basic);
             client.conceal(secret.expose());
             request = request.header(AUTHORIZATION, format!("Basic {basic}"));

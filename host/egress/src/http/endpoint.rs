@@ -5,30 +5,76 @@
 //!
 //! Customers choose these URLs and headers. This path therefore fills in no placeholder and applies no credential.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::SystemTime;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use http::{Method, Request, Uri};
+use ipnet::IpNet;
 use outboxd_base::endpoints::Recipient;
 use outboxd_core::{Contact, ENDPOINT_URL, safe_text};
 use secrecy::SecretString;
 
 use super::body::{RequestBody, full, whole};
+use super::connector::Connector;
+use super::pool::Pool;
+use super::signature::SignatureFormat;
 use super::url::{Url, parse};
 use crate::call::blame::Asked;
 use crate::call::budget::CallEgress;
 use crate::call::error::EgressError;
-use crate::call::gateway::Transport;
+use crate::call::gateway::{Gateway, Transport};
+use crate::guard::addresses::AddressGuard;
 use crate::guard::destination::Destination;
-use crate::guard::policy::{self, is_reserved_header};
-use crate::secrets::{WrongKind, webhook_hmac_sha256};
+use crate::guard::policy::{self, EgressPolicy, ManifestName, is_reserved_header};
+use crate::secrets::WrongKind;
 
 /// Marks a request that goes to an endpoint.
 #[derive(Clone)]
 pub(crate) struct ToEndpoint(pub(crate) Arc<Recipient>);
+
+/// What a manifest says about the requests to endpoints.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct EndpointOptions {
+    /// Set if endpoints have grants of their own. The handler's private networks and addresses then don't apply to them.
+    pub private_networks: Option<Vec<IpNet>>,
+    /// A second signature.
+    pub signature: Option<SignatureFormat>,
+}
+
+/// The way to endpoints that have grants of their own.
+#[derive(Clone)]
+pub(crate) struct EndpointRoute {
+    policy: EgressPolicy,
+    pub(super) connector: Connector,
+    /// A connection that the handler has opened to a private address must not carry a customer's request.
+    pub(super) pool: Arc<Pool>,
+}
+
+impl Gateway {
+    /// Returns a gateway that sends to endpoints with these options.
+    pub fn with_endpoints(&self, options: EndpointOptions) -> Arc<Self> {
+        let route = |private_networks| {
+            let Transport::Network(pool) = &self.transport else { return None };
+            let manifest = ManifestName(format!("{}, under [grants.endpoints]", self.policy.manifest));
+            let guard = AddressGuard {
+                private_networks,
+                literals: self.policy.endpoint_hosts.iter().filter(|host| host.literal().is_some()).cloned().collect(),
+                manifest: manifest.clone(),
+                ..AddressGuard::clone(&self.connector.guard)
+            };
+            let connector = Connector { guard: Arc::new(guard), ..self.connector.clone() };
+            Some(EndpointRoute {
+                policy: EgressPolicy { manifest, ..self.policy.clone() },
+                connector,
+                pool: pool.sibling(),
+            })
+        };
+        let endpoint_route = options.private_networks.and_then(route);
+        Arc::new(Gateway { endpoint_route, endpoint_signature: options.signature, ..self.clone() })
+    }
+}
 
 impl CallEgress {
     /// Returns whether the call has tried a request to its endpoint.
@@ -62,7 +108,8 @@ impl CallEgress {
             let invalid =
                 || EgressError::Denied("the endpoint's URL is invalid; percent-encode special characters".into());
             let uri = parse(&endpoint.url).ok_or_else(invalid)?;
-            let destination = self.gateway.policy.admit_endpoint(method, &uri)?;
+            let policy = self.gateway.endpoint_route.as_ref().map_or(&self.gateway.policy, |route| &route.policy);
+            let destination = policy.admit_endpoint(method, &uri)?;
             add_headers(&mut headers, endpoint)?;
             Ok((destination, uri, policy::strip(headers)?))
         };
@@ -78,7 +125,7 @@ impl CallEgress {
         endpoint.secrets.iter().for_each(|secret| self.redactor.watch_secret(secret));
     }
 
-    /// Buffers the body, up to `limits.upload`, and replaces the request's Standard Webhooks headers.
+    /// Buffers the body, up to `limits.upload`, and replaces the request's signature headers.
     pub(crate) async fn signed_for(
         &self,
         endpoint: &Recipient,
@@ -88,12 +135,15 @@ impl CallEgress {
         let body = whole(body).await?;
         let id = self.claim.as_ref().map(|claim| claim.message.id.to_string()).unwrap_or_default();
         let timestamp = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs()).to_string();
-        let signature = signature(&endpoint.secrets, &id, &timestamp, &body).map_err(|WrongKind| {
-            EgressError::Denied("the endpoint's secret is not whsec_ followed by base64; rotate it".into())
-        })?;
-        for (name, value) in [("webhook-id", id), ("webhook-timestamp", timestamp), ("webhook-signature", signature)] {
-            let value = HeaderValue::try_from(value).map_err(|error| EgressError::Malformed(error.to_string()))?;
-            head.headers.insert(HeaderName::from_static(name), value);
+        static STANDARD: LazyLock<SignatureFormat> = LazyLock::new(SignatureFormat::standard);
+        for format in [&*STANDARD].into_iter().chain(&self.gateway.endpoint_signature) {
+            let headers = format.sign(&endpoint.secrets, (&id, &timestamp), &body).map_err(|WrongKind| {
+                EgressError::Denied("the endpoint's secret is empty, or has no base64 after whsec_; rotate it".into())
+            })?;
+            for (name, value) in headers {
+                let value = HeaderValue::try_from(value).map_err(|error| EgressError::Malformed(error.to_string()))?;
+                head.headers.insert(name, value);
+            }
         }
         Ok(Request::from_parts(head, full(body)))
     }
@@ -117,36 +167,4 @@ fn add_headers(headers: &mut HeaderMap, endpoint: &Recipient) -> Result<(), Egre
         }
     }
     Ok(())
-}
-
-/// Returns `webhook-signature`. The current secret must be valid. An invalid previous one is skipped, so that a rotation
-/// repairs the endpoint.
-fn signature(secrets: &[SecretString], id: &str, timestamp: &str, body: &[u8]) -> Result<String, WrongKind> {
-    let content = [id.as_bytes(), timestamp.as_bytes(), body].join(&b'.');
-    let mut macs = secrets.iter().map(|secret| webhook_hmac_sha256(secret, &content));
-    let current = macs.next().ok_or(WrongKind)??;
-    let all = [current].into_iter().chain(macs.flatten());
-    Ok(all.map(|mac| format!("v1,{}", STANDARD.encode(mac))).collect::<Vec<_>>().join(" "))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The example that the libraries of Standard Webhooks are tested with.
-    const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
-    const SIGNATURE: &str = "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=";
-
-    fn signed(secrets: &[&str]) -> Result<String, WrongKind> {
-        let secrets: Vec<SecretString> = secrets.iter().map(|secret| SecretString::from(*secret)).collect();
-        signature(&secrets, "msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", br#"{"test": 2432232314}"#)
-    }
-
-    #[test]
-    fn an_endpoint_is_signed_for_with_each_secret_and_never_left_unsigned() {
-        assert_eq!(signed(&[SECRET]).unwrap(), SIGNATURE);
-        assert_eq!(signed(&["whsec_bmV3", SECRET]).unwrap().split(' ').nth(1), Some(SIGNATURE));
-        assert_eq!(signed(&[SECRET, "not base64"]).unwrap(), SIGNATURE);
-        assert_eq!([signed(&[]), signed(&["not base64", SECRET])], [Err(WrongKind), Err(WrongKind)]);
-    }
 }

@@ -38,6 +38,11 @@ pub(crate) fn of_exchange(error: &hyper::Error, when: &str) -> EgressError {
         }
         if let Some(error) = source.downcast_ref::<io::Error>() {
             return match (tls_error(error), error.kind()) {
+                (Some(error), _) if follows_renegotiation(error) => EgressError::Tls(format!(
+                    "{}; if it asks for a client certificate only on some paths, make it ask in the first handshake, since TLS \
+                     renegotiation is not supported",
+                    describe(error)
+                )),
                 // With TLS 1.3, a target rejects a client only after the client has finished its handshake.
                 (Some(error), _) => EgressError::Tls(describe(error)),
                 (None, ErrorKind::InvalidData | ErrorKind::InvalidInput) => EgressError::Protocol(error.to_string()),
@@ -60,6 +65,16 @@ pub(crate) fn of_exchange(error: &hyper::Error, when: &str) -> EgressError {
 /// Explains a failure to resend a request.
 pub(super) fn of_write(error: &io::Error) -> EgressError {
     EgressError::Closed(format!("{} before it responded", describe_io(error)))
+}
+
+/// Whether this is how a server reacts when its request for a second handshake is declined.
+fn follows_renegotiation(error: &rustls::Error) -> bool {
+    matches!(
+        error,
+        rustls::Error::AlertReceived(AlertDescription::HandshakeFailure | AlertDescription::NoRenegotiation)
+            | rustls::Error::InappropriateHandshakeMessage { .. }
+            | rustls::Error::PeerMisbehaved(rustls::PeerMisbehaved::TooManyRenegotiationRequests)
+    )
 }
 
 fn tls_error(error: &io::Error) -> Option<&rustls::Error> {

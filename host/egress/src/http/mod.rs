@@ -24,6 +24,7 @@ pub(crate) mod receipt;
 pub(crate) mod resend;
 pub(crate) mod round_trip;
 pub(crate) mod send;
+pub(crate) mod signature;
 pub(crate) mod stream;
 pub(crate) mod timeouts;
 pub(crate) mod tls;

@@ -53,7 +53,10 @@ impl CallEgress {
         };
         if let Some(ToEndpoint(endpoint)) = request.extensions_mut().remove::<ToEndpoint>() {
             request = Box::pin(self.signed_for(&endpoint, request)).await?;
-            return Box::pin(self.exchange(pool, &self.gateway.connector, destination, request, waits)).await;
+            let route = self.gateway.endpoint_route.as_ref();
+            let (pool, connector) =
+                route.map_or((pool, &self.gateway.connector), |route| (&route.pool, &route.connector));
+            return Box::pin(self.exchange(pool, connector, destination, request, waits)).await;
         }
         let chosen = request.extensions_mut().remove::<Chosen>();
         if !self.gateway.policy.secrets.is_empty() {

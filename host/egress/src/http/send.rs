@@ -45,6 +45,7 @@ impl Ticket {
 
     /// Abandons the request.
     pub(crate) fn end(self, error: &EgressError) {
+        self.record.fail(error);
         end(self.listed, error);
     }
 }
@@ -59,6 +60,9 @@ impl CallEgress {
             self.recipient.as_ref().filter(|_| is_for_endpoint).inspect(|endpoint| self.watch_endpoint(endpoint));
         let shown = endpoint.map_or(&url.written, |endpoint| &endpoint.url);
         let record = self.last_response.ask(&method, shown, &self.redactor);
+        if endpoint.is_some() {
+            self.last_response.mark_as_to_endpoint(&record);
+        }
         let listed = self.gateway.exchanges.as_ref().map(|exchanges| exchanges.begin(&method, shown, &self.redactor));
         let admitted = match is_for_endpoint {
             true => self.try_admit_to_endpoint(method, url, headers),
@@ -71,6 +75,7 @@ impl CallEgress {
                 Ok(Ticket { destination, request, in_flight, listed, record })
             }
             Err(error) => {
+                record.fail(&error);
                 end(listed, &error);
                 Err(error)
             }
@@ -229,6 +234,7 @@ impl CallEgress {
                 self.note_about(error, if endpoint.is_some() { Asked::Endpoint } else { Asked::Host(&host) });
                 // A refusal says nothing about this target's health, and must not overwrite an earlier result.
                 awaited.end(Target::Unseen);
+                record.fail(error);
                 end(listed, error);
                 debug!(%method, %destination, "{method} {destination} brought no answer: {error}");
             }

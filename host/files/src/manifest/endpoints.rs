@@ -6,7 +6,7 @@ use outboxd_base::toml_reader::Reader;
 use outboxd_core::{ENDPOINT_URL, EndpointPolicy, OnDead, Order, TenantSource, TopicPattern, endpoint_topic};
 use outboxd_egress::HostPattern;
 
-use super::{Ceiling, Manifest};
+use super::{Ceiling, Manifest, grants};
 
 /// Long enough for an outage over a long weekend.
 const DISABLE_AFTER_DEFAULT: Duration = Duration::from_secs(5 * 24 * 3600);
@@ -26,7 +26,13 @@ pub(super) fn policy(reader: &Reader) -> Option<EndpointPolicy> {
 
 /// Adds what `endpoints` implies: the topic of the copies, a limit per endpoint, the allowed hosts and the setting `url`.
 pub(super) fn complete(manifest: &mut Manifest, reader: &Reader, name: &str, ceiling: &Ceiling) {
+    let own_hosts = reader.section("grants").table("endpoints").map(|own| grants::http_targets(&own, ceiling).0);
     if manifest.endpoints.is_none() {
+        if own_hosts.is_some() && !reader.has("endpoints") {
+            reader
+                .section("grants")
+                .error("endpoints", "has no effect without `endpoints`; add that, or use grants.hosts");
+        }
         return;
     }
     if manifest.batch.is_some() {
@@ -46,11 +52,11 @@ pub(super) fn complete(manifest: &mut Manifest, reader: &Reader, name: &str, cei
     if matches!(manifest.order, Order::ByKey { .. }) && !reader.has("on_dead") {
         manifest.order = Order::ByKey { on_dead: OnDead::Skip };
     }
-    manifest.grants.endpoint_hosts = manifest.grants.hosts.clone();
-    if manifest.grants.hosts.is_empty() {
+    manifest.grants.endpoint_hosts = own_hosts.unwrap_or_else(|| manifest.grants.hosts.clone());
+    if manifest.grants.endpoint_hosts.is_empty() {
         let public = HostPattern::parse("https://*:*").ok().filter(|public| ceiling.admits_host(public).is_ok());
         if public.is_none() {
-            reader.error("endpoints", "[sandbox] hosts of outboxd.toml does not allow \"https://*:*\", so list the endpoints' hosts in grants.hosts");
+            reader.error("endpoints", "[sandbox] hosts of outboxd.toml does not allow \"https://*:*\", so list the endpoints' hosts in grants.endpoints.hosts");
         }
         manifest.grants.endpoint_hosts.extend(public);
     }
@@ -92,6 +98,11 @@ mod tests {
     fn a_mistake_in_endpoints_gets_one_line() {
         for (text, expected) in [
             ("endpoints.tenant = \"{key}\"\nbatch.count = 9", "cannot take a batch"),
+            ("grants.endpoints = {}", "has no effect without"),
+            (
+                "endpoints.tenant = \"{key}\"\ngrants.endpoints.private_networks = [\"100.64.0.0/24\"]",
+                "is not allowed by",
+            ),
             ("endpoints = {}", "endpoints.tenant: must say where"),
             ("endpoints.tenant = \"tenant\"", "endpoints.tenant: must say where"),
             ("endpoints.tenant = \"{key}\"\nsettings.url = \"https://a.example\"", "has its own url"),

@@ -19,7 +19,7 @@ use crate::limits::MEMORY_BYTES_MAX;
 #[derive(Clone, Debug, Default)]
 pub struct Grants {
     pub hosts: Vec<HostPattern>,
-    /// Where customer endpoints may be: `hosts`, or else any public HTTPS host. Empty without `endpoints`.
+    /// Where customer endpoints may be: their own `hosts`, or the handler's, or else any public HTTPS host. Empty without `endpoints`.
     pub endpoint_hosts: Vec<HostPattern>,
     /// Private networks that the plugin may reach.
     pub private_networks: Vec<IpNet>,
@@ -147,14 +147,7 @@ impl Grants {
 
 /// Reads `[grants]`, and reports grants that `[sandbox]` does not allow.
 pub(super) fn grants(reader: &Reader, ceiling: &Ceiling) -> Grants {
-    let private_networks = networks(reader, "private_networks");
-    for network in &private_networks {
-        if let Err(why) = ceiling.admits_network(network) {
-            reader.error("private_networks", why);
-        }
-    }
-    let mut hosts = patterns(reader, "hosts", reader.strings("hosts").unwrap_or_default());
-    hosts.retain(|pattern| ceiling.admits_host(pattern).map_err(|why| reader.error("hosts", why)).is_ok());
+    let (hosts, private_networks) = http_targets(reader, ceiling);
     let mut tcp = peers(reader);
     tcp.retain(|peer| ceiling.admits_tcp(peer).map_err(|why| reader.error("tcp", why)).is_ok());
     let bound = reader.lists("secrets").unwrap_or_default();
@@ -183,6 +176,19 @@ pub(super) fn grants(reader: &Reader, ceiling: &Ceiling) -> Grants {
         manifest,
         grantable_networks,
     }
+}
+
+/// Reads `hosts` and `private_networks`.
+pub(super) fn http_targets(reader: &Reader, ceiling: &Ceiling) -> (Vec<HostPattern>, Vec<IpNet>) {
+    let private_networks = networks(reader, "private_networks");
+    for network in &private_networks {
+        if let Err(why) = ceiling.admits_network(network) {
+            reader.error("private_networks", why);
+        }
+    }
+    let mut hosts = patterns(reader, "hosts", reader.strings("hosts").unwrap_or_default());
+    hosts.retain(|pattern| ceiling.admits_host(pattern).map_err(|why| reader.error("hosts", why)).is_ok());
+    (hosts, private_networks)
 }
 
 fn patterns(reader: &Reader, key: &str, texts: Vec<String>) -> Vec<HostPattern> {

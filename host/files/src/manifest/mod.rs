@@ -3,6 +3,7 @@
 mod batch;
 mod credentials;
 mod dead_letter;
+mod endpoint_options;
 mod endpoints;
 mod grants;
 mod order;
@@ -18,6 +19,7 @@ use outboxd_core::{Backoff, BatchLimits, EndpointPolicy, Order, Rate, RetryPolic
 
 pub use self::credentials::credential_allowlist;
 pub use self::dead_letter::dead_letter_topic;
+pub use self::endpoint_options::endpoint_options;
 pub use self::grants::{Ceiling, Grants, destinations, networks, peers};
 pub use self::rollout::Rollout;
 use crate::embedded::builtin;
@@ -151,11 +153,26 @@ impl Manifest {
             settings: reader.map("settings").unwrap_or_default(),
         };
         dead_letter::read(reader);
+        endpoint_options::read(reader);
+        if sends_only_email(reader, &manifest.grants) && !reader.section("limits").has("deadline") {
+            manifest.limits.deadline = EMAIL_DEADLINE_DEFAULT.min(ceiling.deadline);
+        }
         batch::add(reader, &mut manifest);
         endpoints::complete(&mut manifest, reader, stem, ceiling);
         reader.finish()?;
         Ok(manifest)
     }
+}
+
+/// A mail server may take minutes to confirm an email, and a relay that gives up sooner sends it again.
+const EMAIL_DEADLINE_DEFAULT: Duration = Duration::from_secs(300);
+
+/// The destinations at a mail server are the senders' addresses. A plugin's HTTP timeouts follow from its deadline too.
+fn sends_only_email(reader: &Reader, grants: &Grants) -> bool {
+    let mut destinations = grants.brokers.values().flatten().peekable();
+    let are_senders = destinations.peek().is_some() && destinations.all(|one| one.to_string().contains('@'));
+    let has_other_targets = !grants.hosts.is_empty() || !grants.tcp.is_empty() || reader.has("endpoints");
+    reader.string("component").as_deref() == Some("builtin:smtp") || (are_senders && !has_other_targets)
 }
 
 fn limits(reader: &Reader, ceiling: &Ceiling) -> Limits {

@@ -16,6 +16,7 @@ pub struct Candidate {
     pub delivered_at_ms: i64,
     pub is_expired: bool,
     pub is_discarded: bool,
+    pub has_attempts: bool,
     /// No plugin version ran in its last attempt. The host itself delivered it, by making copies.
     pub was_copied: bool,
 }
@@ -35,6 +36,7 @@ impl Candidate {
                 state: State::parse(&summary.state)?,
                 delivered_at_ms: summary.delivered_at_ms.unwrap_or(summary.created_at_ms),
                 is_discarded: summary.reason.as_deref() == Some(Reason::Discarded.as_str()),
+                has_attempts: summary.attempts > 0,
                 was_copied: last.is_some_and(|last| last.digest.is_none()),
                 topic: summary.topic,
                 key: summary.key,

@@ -75,7 +75,8 @@ impl Replay {
                 Some(Recipient::endpoint(endpoint, &plugins, query.search.states.is_empty())?)
             }
         };
-        let states = if recipient.is_some() { &[State::Delivered, State::Dead][..] } else { &[State::Delivered] };
+        let states = [State::Delivered, State::Dead, State::Pending];
+        let states = if recipient.is_some() { &states } else { &states[..1] };
         let Some(mut query) = query.within(states) else {
             return invalid(
                 "replay applies to delivered messages; use redrive for dead letters, or retry-now for pending ones",
@@ -135,6 +136,13 @@ impl Replay {
                 changed += replays.insert_copies(&copies).await.map_err(|error| Broken { changed, error })?;
             }
             progress(changed);
+        }
+        // What an endpoint has missed would otherwise wait for its circuit breaker.
+        if let Some(Recipient::Endpoint(endpoint, _)) = &self.recipient
+            && changed > 0
+            && selection.counts().dead > 0
+        {
+            endpoints::resume(store, endpoint).await.map_err(|error| Broken { changed, error })?;
         }
         Ok(Done { changed, more: selection.more })
     }

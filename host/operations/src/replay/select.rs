@@ -69,7 +69,7 @@ impl Step {
 pub struct Counts {
     /// Messages that were delivered before, and are sent again.
     pub delivered: u64,
-    /// Dead letters of the subscriber or endpoint, which are redriven.
+    /// Dead letters and waiting retries of the subscriber or endpoint, which are sent now.
     pub dead: u64,
     /// Messages that the subscriber or endpoint had no copy of.
     pub new: u64,
@@ -84,7 +84,7 @@ pub struct Counts {
 impl Counts {
     /// Splits up the total, unless all messages were delivered before.
     pub fn describe_kinds(&self) -> Option<String> {
-        let kinds = [(self.delivered, "delivered before"), (self.dead, "dead"), (self.new, "never sent")];
+        let kinds = [(self.delivered, "delivered before"), (self.dead, "failed"), (self.new, "never sent")];
         let kinds = kinds.iter().filter(|(count, _)| *count > 0).map(|(count, kind)| format!("{count} {kind}"));
         (self.dead + self.new > 0).then(|| kinds.collect::<Vec<_>>().join(", "))
     }
@@ -112,7 +112,7 @@ impl Selection {
             Counts { fanned_out: self.fanned_out, expired_skipped: self.expired_skipped, ..Counts::default() };
         for step in &self.steps {
             *match &step.change {
-                Change::Requeue(Requeue { state: State::Dead, .. }) => &mut counts.dead,
+                Change::Requeue(Requeue { state: State::Dead | State::Pending, .. }) => &mut counts.dead,
                 Change::Requeue(_) => &mut counts.delivered,
                 Change::Copy(_) => &mut counts.new,
             } += 1;
@@ -209,13 +209,13 @@ impl Replay {
                     recipient.among_originals(Search { states: vec![State::Delivered], ..search.clone() });
                 // A subscriber's delivered copies are among the matches of the search for originals.
                 let is_subscriber = matches!(recipient, Recipient::Subscriber(_));
-                let states = search.states.iter().copied().filter(|state| !is_subscriber || *state == State::Dead);
-                let copies = Search { states: states.collect(), ..search.clone() };
-                searches.extend(
-                    Some(copies)
-                        .filter(|copies| !copies.states.is_empty())
-                        .map(|copies| recipient.among_copies(copies)),
-                );
+                let is_searched = |state: &State| *state == State::Dead || *state == State::Delivered && !is_subscriber;
+                let finished =
+                    Search { states: search.states.iter().copied().filter(is_searched).collect(), ..search.clone() };
+                let waiting = search.states.iter().copied().filter(|state| *state == State::Pending).collect();
+                let retries = Search { states: waiting, failed: true, ..search.clone() };
+                let copies = [finished, retries].into_iter().filter(|copies| !copies.states.is_empty());
+                searches.extend(copies.map(|copies| recipient.among_copies(copies)));
                 searches
             }
         };
@@ -294,12 +294,14 @@ impl Replay {
         Ok(())
     }
 
-    /// Adds a message that exists, if the replay applies to its state. One that is waiting or in flight is left alone.
+    /// Adds a message that exists, if the replay applies to its state. One that is in flight or waits for its first
+    /// attempt is left alone.
     fn requeue(&self, message: &Candidate, found: &mut Found) {
         let search = &self.query.search;
         let applies = match message.state {
             State::Delivered => !self.request.missed,
             State::Dead => !message.is_discarded || self.has_ids() || search.reasons.contains(&Reason::Discarded),
+            State::Pending => message.has_attempts,
             _ => false,
         };
         if message.is_discarded && !applies {

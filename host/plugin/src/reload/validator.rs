@@ -11,7 +11,7 @@ use super::manifests::ManifestRules;
 use super::pending::Validated;
 use crate::cache::Cache;
 use crate::compile::{Content, check_kind};
-use crate::manifest::{Manifest, Profile, dead_letter_topic};
+use crate::manifest::{Manifest, Profile, dead_letter_topic, endpoint_options};
 use crate::runtime::{GuestCode, Sandbox, script};
 use crate::serving::Version;
 use crate::test_cases::read_goldens;
@@ -132,7 +132,10 @@ async fn instantiate(
         // The profile restricts a component's imports, and those of the engine are not the plugin's choice.
         manifest.profile = Profile::Std;
     }
-    let code = Arc::new(GuestCode::link(sandbox, component, &script, name, &content.digest, &manifest)?);
+    let text = content.manifest.as_deref().unwrap_or_default();
+    let mut code = GuestCode::link(sandbox, component, &script, name, &content.digest, &manifest)?;
+    code.setup.gateway = code.setup.gateway.with_endpoints(endpoint_options(text));
+    let code = Arc::new(code);
     code.test_start(sandbox).await?;
-    Ok(Arc::new(Version::new(name, manifest, content.manifest.as_deref().and_then(dead_letter_topic), code)))
+    Ok(Arc::new(Version::new(name, manifest, dead_letter_topic(text), code)))
 }

@@ -4,5 +4,6 @@ mod cadence;
 pub mod cancellations;
 pub mod purge;
 pub mod release_held;
+pub mod repaired_endpoints;
 
 pub use cadence::{Activity, Cadence};

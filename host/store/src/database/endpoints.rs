@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use super::admin::converted;
 use super::{Database, Query, Reader, query};
-use crate::endpoints::rows::{CopyRow, EndpointRow};
+use crate::endpoints::rows::{CopyRow, EndpointRow, RevisionRow};
 use crate::endpoints::stored_text;
 use crate::{
     Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointTarget, NewEndpoint, OutboxAdmin,
@@ -50,6 +50,12 @@ impl<D: Database> OutboxEndpoints for D {
     ) -> Result<bool, StoreError> {
         let disable = query!(self.sql().endpoint_disable, text(id), revision, text(&stored_text(reason)));
         self.waking(self.execute_if(disable, publish(self, Uuid::now_v7(), notification)).await)
+    }
+
+    async fn repaired_endpoints(&self, topic: &str) -> Result<Vec<(String, i64)>, StoreError> {
+        let rows: Vec<RevisionRow> =
+            self.rows_for(Reader::Maintenance, query!(self.sql().endpoint_repaired, topic)).await?;
+        Ok(rows.into_iter().map(|row| (row.id.0, row.revision)).collect())
     }
 
     async fn missing_endpoint_grant(&self) -> Result<Option<String>, StoreError> {

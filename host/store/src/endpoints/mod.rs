@@ -51,6 +51,12 @@ pub trait OutboxEndpoints: Send + Sync {
         notification: &Draft,
     ) -> Result<bool, StoreError>;
 
+    /// Lists the ID and revision of each endpoint whose key waits in `topic` because of a failure, although the endpoint
+    /// was changed and has not failed since.
+    async fn repaired_endpoints(&self, _topic: &str) -> Result<Vec<(String, i64)>, StoreError> {
+        Ok(Vec::new())
+    }
+
     /// Returns the `grant` statement that this role needs to use endpoints, or `None` if it has the privileges.
     async fn missing_endpoint_grant(&self) -> Result<Option<String>, StoreError>;
 
@@ -128,7 +134,7 @@ pub struct Endpoint {
     pub last_error: Option<String>,
     /// Set while the previous secret also signs.
     pub previous_secret_expires_at_ms: Option<i64>,
-    /// Rises when the URL or the state changes.
+    /// Rises when the URL or the state changes, and when a failing endpoint is enabled.
     pub revision: i64,
     pub created_at_ms: i64,
     pub updated_at_ms: i64,
@@ -199,7 +205,7 @@ pub struct EndpointDelivery {
     /// The earliest time of the next attempt.
     pub next_attempt_at_ms: Option<i64>,
     pub http_status: Option<i64>,
-    /// The start of the last response's body.
+    /// The start of the last response's body. Without a status, it says why there was no response.
     pub response: Option<String>,
     pub reason: Option<String>,
     pub error: Option<String>,

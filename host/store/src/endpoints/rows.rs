@@ -70,6 +70,13 @@ impl From<EndpointRow> for Endpoint {
 }
 
 from_row! {
+    pub(crate) struct RevisionRow {
+        pub(crate) id: Text,
+        pub(crate) revision: i64,
+    }
+}
+
+from_row! {
     /// An endpoint copy.
     pub(crate) struct CopyRow {
         pub(crate) id: Text,
@@ -90,7 +97,8 @@ from_row! {
 impl From<CopyRow> for EndpointDelivery {
     fn from(row: CopyRow) -> Self {
         let last: Option<HistoryEntry> = row.last_entry.and_then(|entry| serde_json::from_str(&entry.0).ok());
-        let responded = last.as_ref().filter(|entry| !entry.unanswered);
+        // An older relay recorded the response to an earlier request with one that got none.
+        let responded = last.as_ref().filter(|entry| !entry.unanswered || entry.http_status.is_none());
         let is_waiting = matches!(row.state.0.as_str(), "pending" | "held");
         EndpointDelivery {
             message_id: Some(row.original_id.map_or_else(|| row.id.0.clone(), String::from)),

@@ -62,7 +62,7 @@ impl StoredEndpoint {
                 (endpoint.disabled_at_ms, endpoint.disabled_reason) = (Some(now_ms), Some(stored_text(&reason)));
                 endpoint.revision += 1;
             }
-            EndpointChange::Enable if !is_enabled => {
+            EndpointChange::Enable if !is_enabled || endpoint.failing_since_ms.is_some() => {
                 endpoint.state = EndpointState::Enabled;
                 (endpoint.disabled_at_ms, endpoint.disabled_reason) = (None, None);
                 (endpoint.failing_since_ms, endpoint.last_error) = (None, None);

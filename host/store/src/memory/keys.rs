@@ -190,6 +190,7 @@ impl Table {
         let now = self.now();
         let key = self.keys.entry((topic.to_owned(), key.to_owned())).or_insert_with(|| StoredKey::new(now));
         key.free_at = key.free_at.max(now + crate::row::milliseconds(time));
+        key.cause = None;
         key.head.take_if(|head| {
             self.rows.get(head).is_some_and(|row| row.state == State::Pending && row.available_at <= now)
         });

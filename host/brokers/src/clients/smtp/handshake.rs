@@ -102,12 +102,9 @@ async fn log_in(
     let responses = match wanted.iter().find(|mechanism| offered.iter().any(|name| name == *mechanism)) {
         // The server describes a rejected token in a challenge, which takes an empty response.
         Some(&"XOAUTH2") => {
-            vec![
-                format!("AUTH XOAUTH2 {}", STANDARD.encode(format!("user={user}\x01auth=Bearer {secret}\x01\x01"))),
-                String::new(),
-            ]
+            [auth("XOAUTH2", format!("user={user}\x01auth=Bearer {secret}\x01\x01")), vec![String::new()]].concat()
         }
-        Some(&"PLAIN") => vec![format!("AUTH PLAIN {}", STANDARD.encode(format!("\0{user}\0{secret}")))],
+        Some(&"PLAIN") => auth("PLAIN", format!("\0{user}\0{secret}")),
         Some(_) => vec!["AUTH LOGIN".into(), STANDARD.encode(user), STANDARD.encode(secret)],
         None => {
             let advice = "enable it there, check that TLS is on, or remove user";
@@ -132,6 +129,14 @@ async fn log_in(
     Err(SendError::Denied(format!("{LOGIN_REFUSED}: the server did not finish it; check the server's log")))
 }
 
+/// Returns the lines that start a login. A response that is too long for the command gets its own (RFC 4954, section 4).
+fn auth(mechanism: &str, response: String) -> Vec<String> {
+    const COMMAND_BYTES_MAX: usize = 510;
+    let lines = vec![format!("AUTH {mechanism}"), STANDARD.encode(response)];
+    let command = lines.join(" ");
+    if command.len() <= COMMAND_BYTES_MAX { vec![command] } else { lines }
+}
+
 fn address_literal(ip: IpAddr) -> String {
     match ip.to_canonical() {
         IpAddr::V4(ip) => format!("[{ip}]"),
@@ -154,6 +159,12 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use super::*;
+
+    #[test]
+    fn a_long_response_gets_a_line_of_its_own() {
+        assert_eq!(auth("PLAIN", "abc".into()), ["AUTH PLAIN YWJj"]);
+        assert_eq!(auth("PLAIN", "abc".repeat(125)), ["AUTH PLAIN".to_owned(), "YWJj".repeat(125)]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn connections_that_open_together_try_a_rejected_password_once() {

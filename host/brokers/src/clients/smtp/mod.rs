@@ -1,6 +1,6 @@
 //! Email over SMTP. Servers do not detect duplicates, so a send has two phases. Until `DATA` is accepted, nothing has
-//! been sent and any failure is safe to repeat. That phase gets half of the time limit, so the content is never sent
-//! with too little time left for its confirmation.
+//! been sent and any failure is safe to repeat. That phase gets half of `timeout`, so the content is never sent
+//! with too little time left for its confirmation, which only the plugin's deadline limits in practice.
 //!
 //! lettre encodes the MIME, but the dialogue is ours: lettre's client keeps bytes that arrived before STARTTLS, and
 //! would read them as the server's replies.

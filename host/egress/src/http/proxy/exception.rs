@@ -18,6 +18,8 @@ pub struct ProxyException {
 #[derive(Clone, Debug)]
 enum Hosts {
     All,
+    /// The entry is not understood.
+    None,
     Domain(String),
     Network(IpNet),
 }
@@ -30,6 +32,16 @@ impl ProxyException {
         Ok(ProxyException { written: text.into(), hosts, port })
     }
 
+    /// Reads an entry of `NO_PROXY`. Other programs share that list, so an entry in their syntax matches nothing.
+    pub fn from_variable(text: &str) -> ProxyException {
+        let (hosts, port) = parse(text).unwrap_or((Hosts::None, None));
+        ProxyException { written: text.into(), hosts, port }
+    }
+
+    pub fn is_understood(&self) -> bool {
+        !matches!(self.hosts, Hosts::None)
+    }
+
     pub(super) fn matches(&self, host: &Host, port: u16) -> bool {
         let is_host = match (&self.hosts, host) {
             (Hosts::All, _) => true,
@@ -37,7 +49,7 @@ impl ProxyException {
                 name.strip_suffix(domain.as_str()).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
             }
             (Hosts::Network(network), Host::Ip(ip)) => network.contains(&ip.to_canonical()),
-            (Hosts::Domain(_), Host::Ip(_)) | (Hosts::Network(_), Host::Name(_)) => false,
+            (Hosts::Domain(_), Host::Ip(_)) | (Hosts::Network(_), Host::Name(_)) | (Hosts::None, _) => false,
         };
         is_host && self.port.is_none_or(|own| own == port)
     }

@@ -66,7 +66,8 @@ impl Handler for EndpointDelivery {
         }
         let attempt = EndpointAttempt { claim, outcome: &handled.outcome, contact, failing_for: endpoint.failing_for };
         let (seen_failing, max_attempts) = (self.seen_failing(&endpoint), self.version.manifest.retry.max_attempts);
-        if let Some(change) = attempt.health_change_after(seen_failing, self.policy.disable_after, max_attempts) {
+        let change = attempt.health_change_after(seen_failing, self.policy.disable_after, max_attempts);
+        if let Some(change) = change.or_else(|| self.new_error(&endpoint, attempt)) {
             self.record(&*endpoints, &endpoint, change, &mut handled.outcome).await;
         }
         drop(slot);
@@ -112,6 +113,13 @@ impl EndpointDelivery {
 
     fn seen_failing(&self, endpoint: &Recipient) -> Duration {
         self.failing.lock().called(&endpoint.id, endpoint.failing_for, Instant::now())
+    }
+
+    /// A failing endpoint's row is written again only when its error changes.
+    fn new_error(&self, endpoint: &Recipient, attempt: EndpointAttempt<'_>) -> Option<HealthChange> {
+        let as_first = EndpointAttempt { failing_for: None, ..attempt }.health_change(None, u32::MAX);
+        as_first
+            .filter(|_| self.failing.lock().has_new_error(&endpoint.id, attempt.outcome.parts().1.unwrap_or_default()))
     }
 
     fn take_slot(&self, standing: EndpointStanding) -> Option<Slot<'_>> {

@@ -11,4 +11,5 @@ insert into {keys} as k (topic, key, free_at)
 values ($1, $2, now() + $3 * interval '1 millisecond')
 on conflict (topic, key) do update
 set free_at = greatest(k.free_at, excluded.free_at),
+    cause = null,
     head = nullif(k.head, (select id from unclaimed))

@@ -8,4 +8,4 @@ set state = 'enabled',
     revision = revision + 1,
     updated_at = {now}
 where id = ?1
-    and state = 'disabled'
+    and (state = 'disabled' or failing_since is not null)

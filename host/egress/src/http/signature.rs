@@ -1,0 +1,146 @@
+//! Signs a request to a customer endpoint: as Standard Webhooks specifies, and optionally in the sender's earlier format. Pure.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::HeaderName;
+use outboxd_core::endpoint_rules::SECRET_PREFIX;
+use secrecy::{ExposeSecret as _, SecretString};
+
+use crate::secrets::{WrongKind, mac, webhook_hmac_sha256};
+
+/// A string with placeholders, such as `{timestamp}.{body}`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SignatureTemplate(Vec<Piece>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Piece {
+    Text(String),
+    Id,
+    Timestamp,
+    /// The body in the signed text, and the signatures in a header.
+    Subject,
+}
+
+impl SignatureTemplate {
+    /// Parses a template that may contain `{id}`, `{timestamp}` and `{SUBJECT}`.
+    pub fn parse(text: &str, subject: &str) -> Result<SignatureTemplate, String> {
+        let mut parts = text.split('{');
+        let mut pieces = Vec::from_iter(parts.next().map(|start| Piece::Text(start.into())));
+        for part in parts {
+            let (piece, rest) = match part.split_once('}') {
+                Some(("id", rest)) => (Piece::Id, rest),
+                Some(("timestamp", rest)) => (Piece::Timestamp, rest),
+                Some((name, rest)) if name == subject => (Piece::Subject, rest),
+                _ => {
+                    return Err(format!(
+                        "{text:?} has an unknown placeholder; use {{id}}, {{timestamp}} or {{{subject}}}"
+                    ));
+                }
+            };
+            pieces.extend([piece, Piece::Text(rest.into())]);
+        }
+        Ok(SignatureTemplate(pieces))
+    }
+
+    pub fn has_subject(&self) -> bool {
+        self.0.contains(&Piece::Subject)
+    }
+
+    fn fill(&self, id: &str, timestamp: &str, subject: &[u8]) -> Vec<u8> {
+        let bytes = self.0.iter().map(|piece| match piece {
+            Piece::Text(text) => text.as_bytes(),
+            Piece::Id => id.as_bytes(),
+            Piece::Timestamp => timestamp.as_bytes(),
+            Piece::Subject => subject,
+        });
+        bytes.collect::<Vec<_>>().concat()
+    }
+}
+
+/// How an HMAC-SHA-256 signature is computed and sent.
+#[derive(Clone, Debug)]
+pub struct SignatureFormat {
+    pub signed: SignatureTemplate,
+    /// Whether the key of a `whsec_` secret is its decoded base64. Any other key is the secret's text.
+    pub decodes_secret: bool,
+    /// Otherwise base64.
+    pub is_hex: bool,
+    /// What precedes each signature.
+    pub prefix: String,
+    /// What joins the signatures of two secrets. Without it, only the current secret signs.
+    pub separator: Option<String>,
+    pub headers: Vec<(HeaderName, SignatureTemplate)>,
+}
+
+impl SignatureFormat {
+    pub(crate) fn standard() -> SignatureFormat {
+        let dot = || Piece::Text(".".into());
+        let header = |name, piece| (HeaderName::from_static(name), SignatureTemplate(vec![piece]));
+        SignatureFormat {
+            signed: SignatureTemplate(vec![Piece::Id, dot(), Piece::Timestamp, dot(), Piece::Subject]),
+            decodes_secret: true,
+            is_hex: false,
+            prefix: "v1,".into(),
+            separator: Some(" ".into()),
+            headers: vec![
+                header("webhook-id", Piece::Id),
+                header("webhook-timestamp", Piece::Timestamp),
+                header("webhook-signature", Piece::Subject),
+            ],
+        }
+    }
+
+    /// Returns the headers. The current secret comes first and must be valid. An invalid previous one is skipped, so that a
+    /// rotation repairs the endpoint.
+    pub(crate) fn sign(
+        &self,
+        secrets: &[SecretString],
+        (id, timestamp): (&str, &str),
+        body: &[u8],
+    ) -> Result<Vec<(HeaderName, Vec<u8>)>, WrongKind> {
+        let content = self.signed.fill(id, timestamp, body);
+        let mut macs = secrets.iter().map(|secret| match secret.expose_secret() {
+            text if self.decodes_secret && text.starts_with(SECRET_PREFIX) => webhook_hmac_sha256(secret, &content),
+            text => mac(text.as_bytes(), &content),
+        });
+        let current = macs.next().ok_or(WrongKind)??;
+        let all = [current].into_iter().chain(macs.flatten().filter(|_| self.separator.is_some()));
+        let written =
+            all.map(|mac| self.prefix.clone() + &if self.is_hex { hex::encode(mac) } else { STANDARD.encode(mac) });
+        let signatures = Vec::from_iter(written).join(self.separator.as_deref().unwrap_or_default());
+        Ok(self
+            .headers
+            .iter()
+            .map(|(name, value)| (name.clone(), value.fill(id, timestamp, signatures.as_bytes())))
+            .collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The example that the libraries of Standard Webhooks are tested with.
+    const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
+    const SIGNATURE: &str = "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=";
+
+    fn signed(secrets: &[&str]) -> Result<String, WrongKind> {
+        let secrets: Vec<SecretString> = secrets.iter().map(|secret| SecretString::from(*secret)).collect();
+        let message = ("msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330");
+        let mut headers = SignatureFormat::standard().sign(&secrets, message, br#"{"test": 2432232314}"#)?;
+        Ok(String::from_utf8(headers.remove(2).1).unwrap())
+    }
+
+    #[test]
+    fn an_endpoint_is_signed_for_with_each_secret_and_never_left_unsigned() {
+        assert_eq!(signed(&[SECRET]).unwrap(), SIGNATURE);
+        assert_eq!(signed(&["whsec_bmV3", SECRET]).unwrap().split(' ').nth(1), Some(SIGNATURE));
+        assert_eq!(signed(&[SECRET, "whsec_not base64"]).unwrap(), SIGNATURE);
+        assert_eq!([signed(&[]), signed(&["whsec_not base64", SECRET])], [Err(WrongKind), Err(WrongKind)]);
+    }
+
+    #[test]
+    fn a_plain_secret_is_its_own_key_even_if_it_looks_like_base64() {
+        assert_eq!(signed(&["abcd1234"]), signed(&[&format!("whsec_{}", STANDARD.encode("abcd1234"))]));
+    }
+}

@@ -49,12 +49,8 @@ begin
         select from jsonb_each(headers) as h where h.key collate "C" ~* '^(webhook|proxy)-' or lower(h.key collate "C") in ({reserved_headers})
     ) then
         problem := 'headers: remove those that outboxd sets, such as webhook-*, proxy-*, content-type, host and connection';
-    elsif length(secret) not between 8 and 255 or secret collate "C" ~ '[^ -~]|^ | $' or starts_with(secret, 'whsec_') and (
-        length(rtrim(secret, '=')) - 6 not between 22 and 171
-        or secret collate "C" !~ '^whsec_([A-Za-z0-9+/]{4})*([A-Za-z0-9+/][AQgw]==|[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]=)?$'
-    )
-    then
-        problem := 'secret: use 8 to 255 ASCII characters; after "whsec_", use 16 to 128 bytes in base64';
+    elsif length(secret) not between 8 and 255 or secret collate "C" ~ '[^ -~]|^ | $' then
+        problem := 'secret: use 8 to 255 ASCII characters, without spaces around them';
     end if;
     if problem is not null then
         raise exception 'invalid endpoint %', problem using errcode = 'invalid_parameter_value';

@@ -95,20 +95,13 @@ begin /* outboxd revision 2 */
     select raise(abort, 'invalid endpoint headers: remove those that outboxd sets, such as webhook-*, proxy-*, content-type, host and connection')
     from json_each(new.headers) as h
     where lower(h.key) glob 'webhook-*' or lower(h.key) glob 'proxy-*' or lower(h.key) in ({reserved_headers});
-    select raise(abort, 'invalid endpoint secret: use 8 to 255 ASCII characters; after "whsec_", use 16 to 128 bytes in base64')
-    from (select rtrim(substr(new.secret, 7), '=') as digits)
+    select raise(abort, 'invalid endpoint secret: use 8 to 255 ASCII characters, without spaces around them')
     where (
         typeof(new.secret) = 'text'
         and length(new.secret) between 8 and 255
         and instr(new.secret, char(0)) = 0
         and new.secret not glob '*[^ -~]*'
         and new.secret = trim(new.secret)
-        and (new.secret not glob 'whsec_*' or (
-            new.secret = 'whsec_' || digits || substr('==', 1, (4 - length(digits) % 4) % 4)
-            and length(digits) between 22 and 171
-            and digits not glob '*[^A-Za-z0-9+/]*'
-            and case length(digits) % 4 when 0 then 1 when 2 then digits glob '*[AQgw]' when 3 then digits glob '*[AEIMQUYcgkosw048]' end
-        ))
     ) is not 1;
     select raise(abort, 'invalid endpoint grace period: use 0 to 30 days')
     where new.grace_ms not between 0 and 2592000000;

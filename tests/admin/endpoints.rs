@@ -104,7 +104,7 @@ async fn invalid_input_is_refused_without_quoting_it_and_leaves_no_audit_entry()
         (own("update"), json!({ "url": "https://a.example/[secret]" }), "pass the full URL"),
         (own("update"), json!({ "topics": [] }), "topics"),
         (own("update"), json!({ "headers": { "Webhook-Signature": TOKEN } }), "headers"),
-        (own("rotate"), json!({ "secret": TOKEN }), "whsec_"),
+        (own("rotate"), json!({ "secret": format!("{TOKEN}\n") }), "8 to 255"),
         (own("rotate"), json!({ "grace": "99d" }), "30 days"),
         (own("disable"), json!({ "reason": "a\0" }), "control characters"),
         (own("enable"), json!({ "resend": true, "rate": "0" }), "20/s"),

@@ -266,7 +266,10 @@ async fn a_command_names_what_it_skips_or_sends_early() {
     ];
     outbox.write(&rows).await;
     let block = "insert into outbox_keys (topic, key, head, free_at) select topic, key, id, 0 from outbox where key = 'blocked'";
-    sqlx::query(block).execute(&mut outbox.connection).await.unwrap();
+    let mark = "update outbox set headers = json_object('outboxd-original', id) where topic = 'crm/orders'";
+    for sql in [block, mark] {
+        sqlx::query(sql).execute(&mut outbox.connection).await.unwrap();
+    }
 
     for (line, expected) in [
         ("redrive --topic orders --dry-run", "skipping 1 expired dead letter; add --include-expired"),

@@ -107,13 +107,10 @@ pub fn check_headers(headers: &BTreeMap<String, String>) -> Result<(), String> {
 
 /// Accepts the format of Standard Webhooks, and any plain secret that another sender may have issued.
 pub fn check_secret(secret: &str) -> Result<(), String> {
-    let is_plain = (8..=255).contains(&secret.len())
-        && consists_of(secret, |byte| matches!(byte, b' '..=b'~'))
-        && secret.trim() == secret;
-    let is_key = |digits| binary::from_base64(digits).is_ok_and(|key| (16..=128).contains(&key.len()));
+    let is_ascii = consists_of(secret, |byte| matches!(byte, b' '..=b'~'));
     require(
-        is_plain && secret.strip_prefix(SECRET_PREFIX).is_none_or(is_key),
-        "secret: use 8 to 255 ASCII characters; after \"whsec_\", use 16 to 128 bytes in base64",
+        (8..=255).contains(&secret.len()) && is_ascii && secret.trim() == secret,
+        "secret: use 8 to 255 ASCII characters, without spaces around them",
     )
 }
 

@@ -106,7 +106,7 @@ fn private_invalid_and_redirecting_urls_fail_only_their_own_endpoints() {
         (format!("url = 'https://127.0.0.1:{port}/other-scheme'"), "is not granted"),
         ("url = 'not a URL'".to_owned(), "the endpoint's URL is invalid"),
         ("headers = '{\"x-a\": \"b\\r\\nx-c: d\"}'".to_owned(), "has an invalid name or value"),
-        ("secret = 'not base64'".to_owned(), "rotate it"),
+        ("secret = ''".to_owned(), "rotate it"),
         (format!("url = 'http://127.0.0.1:{port}/redirects'"), "307"),
     ];
     let cases = cases.map(|(change, words)| {

@@ -14,7 +14,7 @@ on_every_database! {
     what_an_endpoint_missed_includes_its_waiting_retries,
 }
 
-const SLOW_RETRIES: &str = "retry = { base = \"1h\", jitter = 0.0 }\n";
+const SLOW_RETRIES: &str = "retry = { base = \"1h\", max = \"1h\", jitter = 0.0 }\n";
 
 fn wait_for_failures(shop: &Shop, count: usize) {
     let has_failed = |copy: &&Value| copy["attempts"] == 1 && copy["state"] != "processing";
@@ -31,7 +31,7 @@ fn last_response(shop: &Shop, customer: &Customer) -> (Value, Value) {
 }
 
 fn a_new_url_or_enabling_ends_the_pause_of_the_old_server_whoever_makes_the_change(stage: Stage) {
-    let shop = Shop::open(stage, "");
+    let shop = Shop::open(stage, SLOW_RETRIES);
     shop.receiver.answer(|_| Answer::status(503).header("retry-after", "3600"));
     let customers = ["/a", "/b", "/c", "/d", "/unchanged"].map(|path| shop.add("acme", path, "*"));
     shop.publish("users", "acme", &[]);

@@ -82,22 +82,25 @@ fn cases() -> [(&'static str, Value, Value); 5] {
         ),
         (
             "secret",
-            json!([secret(16), secret(32), secret(128), "8 bytes!", "It's \\ \"plain\"", "WHSEC_a.b", "x".repeat(255)]),
+            json!([
+                secret(16),
+                secret(32),
+                secret(128),
+                "whsec_not-base64",
+                "8 bytes!",
+                "It's \\ \"plain\"",
+                "WHSEC_a.b",
+                "x".repeat(255)
+            ]),
             json!([
                 "",
                 "whsec_",
-                secret(15),
-                secret(129),
                 "7 bytes",
                 "x".repeat(256),
                 " leading space",
                 "trailing space ",
                 "not ASCII: é",
-                secret(32).replace('=', ""),
-                format!("{}=", secret(24)),
                 format!("{}\n", secret(24)),
-                format!("whsec_{}B=", "A".repeat(42)),
-                secret(24).replace('/', "_"),
             ]),
         ),
     ]

@@ -14,7 +14,10 @@ const LIST_MAX: usize = 1000;
 
 /// Reads one mailbox or a list of them. Empty addresses are left out.
 pub(super) fn mailboxes(value: Option<Value>) -> Result<Vec<Mailbox>, String> {
-    let is_given = |value: &&Value| *value != "" && value["address"] != "";
+    let is_given = |value: &&Value| {
+        let address = value.get("address").unwrap_or(value);
+        !address.is_null() && address != ""
+    };
     match value {
         None => Ok(vec![]),
         Some(Value::Array(values)) if values.len() > LIST_MAX => {

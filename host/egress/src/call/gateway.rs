@@ -11,7 +11,6 @@ use crate::credentials::Credentials;
 use crate::guard::policy::EgressPolicy;
 use crate::http::certificate_pools::CertificatePools;
 use crate::http::connector::Connector;
-use crate::http::endpoint::EndpointRoute;
 use crate::http::pool::{Pool, Pools};
 use crate::http::signature::SignatureFormat;
 use crate::mock::http::Script;
@@ -44,6 +43,15 @@ pub(crate) enum Transport {
     Network(Arc<Pool>),
     /// A test case supplies mock responses.
     Script(Arc<Script>),
+}
+
+/// The way to endpoints that have grants of their own.
+#[derive(Clone)]
+pub(crate) struct EndpointRoute {
+    pub(crate) policy: EgressPolicy,
+    pub(crate) connector: Connector,
+    /// A connection that the handler has opened to a private address must not carry a customer's request.
+    pub(crate) pool: Arc<Pool>,
 }
 
 impl Gateway {

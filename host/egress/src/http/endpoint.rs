@@ -17,13 +17,12 @@ use secrecy::SecretString;
 
 use super::body::{RequestBody, full, whole};
 use super::connector::Connector;
-use super::pool::Pool;
 use super::signature::SignatureFormat;
 use super::url::{Url, parse};
 use crate::call::blame::Asked;
 use crate::call::budget::CallEgress;
 use crate::call::error::EgressError;
-use crate::call::gateway::{Gateway, Transport};
+use crate::call::gateway::{EndpointRoute, Gateway, Transport};
 use crate::guard::addresses::AddressGuard;
 use crate::guard::destination::Destination;
 use crate::guard::policy::{self, EgressPolicy, ManifestName, is_reserved_header};
@@ -41,15 +40,6 @@ pub struct EndpointOptions {
     pub private_networks: Option<Vec<IpNet>>,
     /// A second signature.
     pub signature: Option<SignatureFormat>,
-}
-
-/// The way to endpoints that have grants of their own.
-#[derive(Clone)]
-pub(crate) struct EndpointRoute {
-    policy: EgressPolicy,
-    pub(super) connector: Connector,
-    /// A connection that the handler has opened to a private address must not carry a customer's request.
-    pub(super) pool: Arc<Pool>,
 }
 
 impl Gateway {
@@ -137,9 +127,9 @@ impl CallEgress {
         let timestamp = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs()).to_string();
         static STANDARD: LazyLock<SignatureFormat> = LazyLock::new(SignatureFormat::standard);
         for format in [&*STANDARD].into_iter().chain(&self.gateway.endpoint_signature) {
-            let headers = format.sign(&endpoint.secrets, (&id, &timestamp), &body).map_err(|WrongKind| {
-                EgressError::Denied("the endpoint's secret is empty, or has no base64 after whsec_; rotate it".into())
-            })?;
+            let headers = format
+                .sign(&endpoint.secrets, (&id, &timestamp), &body)
+                .map_err(|WrongKind| EgressError::Denied("the endpoint's secret is empty; rotate it".into()))?;
             for (name, value) in headers {
                 let value = HeaderValue::try_from(value).map_err(|error| EgressError::Malformed(error.to_string()))?;
                 head.headers.insert(name, value);

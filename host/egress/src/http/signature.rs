@@ -61,7 +61,7 @@ impl SignatureTemplate {
 #[derive(Clone, Debug)]
 pub struct SignatureFormat {
     pub signed: SignatureTemplate,
-    /// Whether the key of a `whsec_` secret is its decoded base64. Any other key is the secret's text.
+    /// Whether the key of a `whsec_` secret is its decoded base64, if it has that form. Any other key is the secret's text.
     pub decodes_secret: bool,
     /// Otherwise base64.
     pub is_hex: bool,
@@ -90,7 +90,7 @@ impl SignatureFormat {
         }
     }
 
-    /// Returns the headers. The current secret comes first and must be valid. An invalid previous one is skipped, so that a
+    /// Returns the headers. The current secret comes first and must not be empty. An empty previous one is skipped, so that a
     /// rotation repairs the endpoint.
     pub(crate) fn sign(
         &self,
@@ -99,9 +99,11 @@ impl SignatureFormat {
         body: &[u8],
     ) -> Result<Vec<(HeaderName, Vec<u8>)>, WrongKind> {
         let content = self.signed.fill(id, timestamp, body);
-        let mut macs = secrets.iter().map(|secret| match secret.expose_secret() {
-            text if self.decodes_secret && text.starts_with(SECRET_PREFIX) => webhook_hmac_sha256(secret, &content),
-            text => mac(text.as_bytes(), &content),
+        let mut macs = secrets.iter().map(|secret| {
+            let text = secret.expose_secret();
+            let is_encoded = self.decodes_secret && text.starts_with(SECRET_PREFIX);
+            let decoded = is_encoded.then(|| webhook_hmac_sha256(secret, &content).ok()).flatten();
+            decoded.map_or_else(|| mac(text.as_bytes(), &content), Ok)
         });
         let current = macs.next().ok_or(WrongKind)??;
         let all = [current].into_iter().chain(macs.flatten().filter(|_| self.separator.is_some()));
@@ -135,12 +137,14 @@ mod tests {
     fn an_endpoint_is_signed_for_with_each_secret_and_never_left_unsigned() {
         assert_eq!(signed(&[SECRET]).unwrap(), SIGNATURE);
         assert_eq!(signed(&["whsec_bmV3", SECRET]).unwrap().split(' ').nth(1), Some(SIGNATURE));
-        assert_eq!(signed(&[SECRET, "whsec_not base64"]).unwrap(), SIGNATURE);
-        assert_eq!([signed(&[]), signed(&["whsec_not base64", SECRET])], [Err(WrongKind), Err(WrongKind)]);
+        assert_eq!(signed(&[SECRET, ""]).unwrap(), SIGNATURE);
+        assert_eq!([signed(&[]), signed(&["", SECRET])], [Err(WrongKind), Err(WrongKind)]);
     }
 
     #[test]
     fn a_plain_secret_is_its_own_key_even_if_it_looks_like_base64() {
-        assert_eq!(signed(&["abcd1234"]), signed(&[&format!("whsec_{}", STANDARD.encode("abcd1234"))]));
+        for secret in ["abcd1234", "whsec_not-base64!"] {
+            assert_eq!(signed(&[secret]), signed(&[&format!("whsec_{}", STANDARD.encode(secret))]));
+        }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Applications make these changes through SQL, with roles that can't write the keys.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,8 +17,11 @@ const EVERY: Duration = Duration::from_secs(2);
 /// The most changes that are remembered.
 const RESUMED_MAX: usize = 10_000;
 
-/// The changes that have had their effect, by topic, endpoint and revision. A later pause is the new server's.
-type Resumed = BTreeSet<(String, String, i64)>;
+/// One resume ends the pause, and a second one the wait of an ordered key's first message. A later pause is the new server's.
+const RESUMES_PER_CHANGE: u8 = 2;
+
+/// How often each change has had its effect, by topic, endpoint and revision.
+type Resumed = BTreeMap<(String, String, i64), u8>;
 
 /// Checks for such endpoints every few seconds until `end` is cancelled.
 pub async fn resume_until(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handlers>, end: impl Into<Cadence>) {
@@ -48,10 +51,10 @@ async fn resume(store: &dyn OutboxAdmin, resumed: &mut Resumed) -> Result<bool, 
     }
     for topic in &topics {
         for (id, revision) in store.repaired_endpoints(topic).await? {
-            let change = (topic.clone(), id, revision);
-            if !resumed.contains(&change) {
-                store.resume_key(topic, &change.1).await?;
-                resumed.insert(change);
+            let count = resumed.entry((topic.clone(), id.clone(), revision)).or_default();
+            if *count < RESUMES_PER_CHANGE {
+                store.resume_key(topic, &id).await?;
+                *count += 1;
             }
         }
     }

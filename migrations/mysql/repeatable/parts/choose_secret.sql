@@ -10,11 +10,7 @@ begin
             signal sqlstate '0A000' set message_text = 'MariaDB before 10.10 cannot generate a secret; pass one, or use a client library';
         elseif length(new_secret) not between 8 and 255
             or new_secret collate utf8mb4_bin regexp '[^ -~]|^ | $'
-            or cast(left(new_secret, 6) as binary) = 'whsec_' and (
-                length(trim(trailing '=' from new_secret)) - 6 not between 22 and 171
-                or new_secret collate utf8mb4_bin not regexp '^whsec_([A-Za-z0-9+/]{4})*([A-Za-z0-9+/][AQgw]==|[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]=)?$'
-            )
         then
-            signal sqlstate '22023' set message_text = 'invalid endpoint secret: use 8 to 255 ASCII characters; after "whsec_", use 16 to 128 bytes in base64';
+            signal sqlstate '22023' set message_text = 'invalid endpoint secret: use 8 to 255 ASCII characters, without spaces around them';
         end if;
     end

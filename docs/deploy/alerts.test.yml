@@ -137,7 +137,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket }
             exp_annotations:
-              summary: "a transaction has blocked vacuum for 16m 0s, which slows delivery; see: outboxd doctor"
+              summary: "a transaction, standby or slot has blocked vacuum for 16m 0s, so the table grows; see: outboxd doctor"
               page: "https://outboxd.example/"
   - interval: 1m
     external_labels: { outbox_page: "https://outboxd.example" }

@@ -130,5 +130,5 @@ groups:
         expr: max(outboxd_oldest_snapshot_seconds) > 900
         labels: { severity: ticket }
         annotations:
-          summary: "a transaction has blocked vacuum for {{ $value | humanizeDuration }}, which slows delivery; see: outboxd doctor"
+          summary: "a transaction, standby or slot has blocked vacuum for {{ $value | humanizeDuration }}, so the table grows; see: outboxd doctor"
           page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'

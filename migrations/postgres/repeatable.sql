@@ -39,3 +39,13 @@ exception when lock_not_available or insufficient_privilege then
     null;
 end
 $outboxd_body$;
+
+-- Finds delivered messages by key. Building it blocks producers, so an upgraded outbox gets it from
+-- `outboxd migrate --index-keys` instead.
+do $outboxd_body$
+begin
+    if not exists (select from {table}) and exists (select from {versions} where version = 1 and applied_at = now()) then
+        create index if not exists {key_index} on {table} (key, id) where key is not null and state = 'delivered';
+    end if;
+end
+$outboxd_body$;

@@ -24,6 +24,7 @@ mod observed;
 mod outboxes;
 mod peers;
 mod plugins;
+mod production;
 mod publish;
 mod raw;
 mod report;
@@ -56,6 +57,9 @@ struct Args {
     /// Messages of the cold backlog that are delivered: all of them would take minutes.
     #[arg(long, default_value_t = 100_000)]
     backlog_drained: u64,
+    /// Waiting messages of the large table. The one with delivered messages has twice as many.
+    #[arg(long, default_value_t = 5_000_000)]
+    rows: u64,
     /// Idle schemas in one database. There are a tenth as many idle databases.
     #[arg(long, default_value_t = 1000)]
     outboxes: usize,
@@ -88,7 +92,7 @@ fn main() {
     let mut args = Args::parse();
     if args.quick {
         args = Args { messages: 300, rounds: 1, backlog: 2_000, backlog_drained: 500, seconds: 1, ..args };
-        args = Args { outboxes: 20, spread: 1_000, ..args };
+        args = Args { rows: 2_000, outboxes: 20, spread: 1_000, ..args };
     }
     // The runtime is the same as in `outboxd run`.
     let runtime =
@@ -169,6 +173,24 @@ async fn measure(args: &Args) -> Report {
     }
     if wanted("backlog") {
         backlog::measure(&stage, &mut report, args.backlog, args.backlog_drained).await;
+    }
+    if wanted("slow") {
+        production::slow(&stage, &mut report, args.seconds).await;
+    }
+    if wanted("overload") {
+        production::overload(&stage, &mut report, args.messages / 30).await;
+    }
+    if wanted("snapshot") {
+        production::snapshot(&stage, &mut report, 10 * args.messages, args.seconds).await;
+    }
+    if wanted("large-tables") {
+        production::large_tables(&stage, &mut report, args.rows, args.seconds).await;
+    }
+    if wanted("key-index") {
+        production::key_index(&stage, &mut report, args.messages, args.rounds).await;
+    }
+    if wanted("idle-relay") {
+        production::idle_relay(&stage, &mut report, args.seconds, args.rounds).await;
     }
     if wanted("idle-schemas") {
         outboxes::idle_schemas(&mut report, args.outboxes, args.seconds).await;

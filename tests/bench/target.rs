@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use crate::cpu;
 
 pub const KEY: &str = "the benchmark's key of 32 bytes.";
-/// The query of requests that have no signature.
+/// Starts the query of requests that have no signature. It may continue with `&takes=MILLISECONDS` and `&accepts=REQUESTS`.
 pub const UNSIGNED: &str = "unsigned";
 /// One signature in this many is checked: the target shares its cores with the senders.
 const CHECK_EVERY: u64 = 100;
@@ -23,7 +23,14 @@ const CHECK_EVERY: u64 = 100;
 pub struct Target {
     pub url: String,
     thread: i32,
-    received: Arc<AtomicU64>,
+    counts: Arc<Counts>,
+}
+
+#[derive(Default)]
+struct Counts {
+    received: AtomicU64,
+    refused: AtomicU64,
+    in_flight: AtomicU64,
 }
 
 impl Target {
@@ -38,9 +45,13 @@ impl Target {
         cpu::of_process(self.thread)
     }
 
-    /// The number of requests since the last question.
+    /// The number of accepted requests since the last question.
     pub fn received(&self) -> u64 {
-        self.received.swap(0, Relaxed)
+        self.counts.received.swap(0, Relaxed)
+    }
+
+    pub fn refused(&self) -> u64 {
+        self.counts.refused.load(Relaxed)
     }
 }
 
@@ -50,19 +61,30 @@ async fn serve(tell: mpsc::Sender<Target>) {
     let url = format!("http://{}/hook", listener.local_addr().expect("an address"));
     let folder = std::fs::read_link("/proc/thread-self").expect("Linux");
     let thread = folder.file_name().and_then(|id| id.to_str()?.parse().ok()).expect("a thread's id");
-    let received = Arc::<AtomicU64>::default();
-    tell.send(Target { url, thread, received: received.clone() }).expect("the benchmark waits");
+    let counts = Arc::<Counts>::default();
+    tell.send(Target { url, thread, counts: counts.clone() }).expect("the benchmark waits");
     while let Ok((stream, _)) = listener.accept().await {
-        let received = received.clone();
-        let service = hyper::service::service_fn(move |request| answer(request, received.fetch_add(1, Relaxed)));
+        let counts = counts.clone();
+        let service = hyper::service::service_fn(move |request| answer(request, counts.clone()));
         tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service));
     }
 }
 
-async fn answer(request: Request<Incoming>, number: u64) -> hyper::Result<Response<String>> {
+async fn answer(request: Request<Incoming>, counts: Arc<Counts>) -> hyper::Result<Response<String>> {
     let (head, body) = request.into_parts();
     let body = body.collect().await?.to_bytes();
-    if number.is_multiple_of(CHECK_EVERY) && head.uri.query() != Some(UNSIGNED) {
+    let query = head.uri.query().unwrap_or_default();
+    let option = |name: &str| query.split('&').find_map(|pair| pair.strip_prefix(name)?.parse::<u64>().ok());
+    if option("accepts=").is_some_and(|most| counts.in_flight.load(Relaxed) >= most) {
+        counts.refused.fetch_add(1, Relaxed);
+        return Ok(Response::builder().status(429).body(String::new()).expect("a response"));
+    }
+    if let Some(takes) = option("takes=") {
+        counts.in_flight.fetch_add(1, Relaxed);
+        tokio::time::sleep(Duration::from_millis(takes)).await;
+        counts.in_flight.fetch_sub(1, Relaxed);
+    }
+    if counts.received.fetch_add(1, Relaxed).is_multiple_of(CHECK_EVERY) && !query.starts_with(UNSIGNED) {
         let header = |name: &str| head.headers[name].to_str().expect("text");
         assert_eq!(header("webhook-signature"), signature(header("webhook-id"), header("webhook-timestamp"), &body));
     }

@@ -8,7 +8,7 @@ use crate::nemesis::{Curfew, Numbers, harass_database, harass_relay};
 use crate::round::{LAPSES_MAX, Market, Round};
 use crate::seed::Seed;
 use crate::server::Server;
-use crate::stage::{HELD_MAX, Lapses, Stage};
+use crate::stage::{Lapses, Stage, held_max};
 use crate::verdict::Cause;
 
 pub const RELAYS: usize = 4;
@@ -39,8 +39,8 @@ pub fn run_round(server: &Server, numbers: &Numbers, seed: Seed) -> Round {
 /// The most duplicates that one fault may cause.
 pub fn duplicates_max(cause: Cause) -> usize {
     match cause {
-        Cause::Fault(Kind::Killed | Kind::Paused) => HELD_MAX,
-        Cause::Fault(_) | Cause::Silence => RELAYS * HELD_MAX,
+        Cause::Fault(Kind::Killed | Kind::Paused) => held_max(),
+        Cause::Fault(_) | Cause::Silence => RELAYS * held_max(),
         Cause::Lapse => LAPSES_MAX,
     }
 }

@@ -35,7 +35,14 @@ pub const POLL: Duration = Duration::from_millis(200);
 /// The calls that one relay runs at once.
 pub const CONCURRENCY: usize = 8;
 /// The most messages that a relay holds: their calls run, or have ended and are not written yet.
-pub const HELD_MAX: usize = 16 * CONCURRENCY;
+pub fn held_max() -> usize {
+    if is_automatic() { 1960 } else { 16 * CONCURRENCY }
+}
+
+/// `OUTBOXD_CHAOS_AUTOMATIC` runs the relays with automatic concurrency.
+fn is_automatic() -> bool {
+    std::env::var_os("OUTBOXD_CHAOS_AUTOMATIC").is_some()
+}
 /// The grace period is longer than any call here, so that a stop interrupts none.
 const GRACE: Duration = Duration::from_secs(10);
 /// The longest time that a relay may take to leave: its calls, then a settle that waits for the database.
@@ -155,9 +162,10 @@ impl Stage {
             Lapses::Default => "",
             Lapses::Many => "max_lapses = 1000",
         };
+        let concurrency = if is_automatic() { "'auto'".into() } else { CONCURRENCY.to_string() };
         let config = format!(
             "database = {database:?}\nplugins = \"plugins\"\nadmin = \"off\"\n\
-             [relay]\nlease = \"{}ms\"\npoll_interval = \"{}ms\"\ngrace = \"{}s\"\nconcurrency = {CONCURRENCY}\n{lapses}\n\
+             [relay]\nlease = \"{}ms\"\npoll_interval = \"{}ms\"\ngrace = \"{}s\"\nconcurrency = {concurrency}\n{lapses}\n\
              [retry]\nmax_attempts = 1000\nbase = \"50ms\"\nmax = \"500ms\"\n\
              [sandbox]\nprivate_networks = [\"127.0.0.0/8\"]\n[secrets]\nSENDER = {{ env = \"SENDER\" }}\n",
             lease().as_millis(),
@@ -247,10 +255,11 @@ impl Relay<'_> {
     /// Writes a new version of the plugins' manifests; each file is replaced as a whole.
     fn write_manifests(&mut self) {
         self.plugin_version += 1;
+        let limits = if is_automatic() { String::new() } else { format!("[limits]\nconcurrency = {CONCURRENCY}\n") };
         let manifest = |topic, order| {
             format!(
                 "topics = [{topic:?}]\n{order}\n[grants]\nhosts = [\"http://127.0.0.1:*\"]\nprivate_networks = [\"127.0.0.0/8\"]\n\
-                 secrets.SENDER = [\"http://127.0.0.1:*\"]\n[limits]\nconcurrency = {CONCURRENCY}\n[settings]\nurl = {:?}\n\
+                 secrets.SENDER = [\"http://127.0.0.1:*\"]\n{limits}[settings]\nurl = {:?}\n\
                  \"header.x-sender\" = \"{{{{secret:SENDER}}}}\"\n\"header.x-version\" = \"{}\"\n",
                 self.stage.sink.url(),
                 self.plugin_version,

@@ -36,6 +36,7 @@ mod outcomes;
 mod oversize;
 mod plugin_folder;
 mod plugin_list;
+mod production;
 mod promises;
 mod publish_mysql;
 mod readme;

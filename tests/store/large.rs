@@ -9,6 +9,7 @@ use crate::planner_sqlite::sqlite_plan;
 
 on_every_database! {
     delivered_messages_are_counted_by_a_sample_and_all_others_are_counted_and_listed_exactly
+    a_large_backlog_is_estimated_beside_exact_small_ones
 }
 
 const DELIVERED: u64 = 140_000;
@@ -68,13 +69,13 @@ async fn peoples_queries_on_postgres_do_not_read_delivered_messages() {
     deliver_much(&store).await;
     store.execute("vacuum analyze outbox").await.unwrap();
     let mut connection = store.postgres_connection().await;
-    prepare(&mut connection, "stats", include_str!("../../host/store/src/postgres/sql/stats.sql")).await;
+    prepare(&mut connection, "stats (bigint)", include_str!("../../host/store/src/postgres/sql/stats.sql")).await;
     let list = include_str!("../../host/store/src/postgres/sql/list.sql");
     prepare(&mut connection, "list (text, text, text, uuid, bigint)", list).await;
     set(&mut connection, "plan_cache_mode", "force_custom_plan").await;
 
     for (execute, pages) in [
-        ("execute stats", 4_500.0),
+        ("execute stats (110000)", 4_500.0),
         ("execute list ('dead', null, null, null, 50)", 50.0),
         ("execute list (null, null, 'trap', null, 50)", 50.0),
     ] {
@@ -93,15 +94,35 @@ async fn peoples_queries_on_sqlite_do_not_read_delivered_messages() {
     for analyze in ["", "analyze"] {
         store.execute(analyze).await.unwrap();
         for (text, binds) in [
-            (include_str!("../../host/store/src/sqlite/sql/stats.sql"), 0),
+            (include_str!("../../host/store/src/sqlite/sql/stats.sql"), 1),
             (include_str!("../../host/store/src/sqlite/sql/list_undelivered.sql"), 5),
         ] {
             let plan = sqlite_plan(&mut connection, text, binds).await;
             // SQLite's plans name the table by one letter. Scans of the small partial indexes are allowed.
-            let mut scans = plan.iter().filter(|step| ["SCAN m", "SCAN o"].iter().any(|scan| step.starts_with(scan)));
+            let mut scans = plan.iter().filter(|step| {
+                matches!(step.split(' ').collect::<Vec<_>>()[..], ["SCAN", "m" | "o" | "main.outbox", ..])
+            });
             let whole = scans.find(|step| !step.contains("INDEX outbox_"));
             assert_eq!(whole, None, "{plan:#?}");
             assert!(plan.iter().any(|step| step.contains("outbox_dead")), "{plan:#?}");
         }
     }
+}
+
+async fn a_large_backlog_is_estimated_beside_exact_small_ones(store: TestStore) {
+    const WAITING: u64 = 150_000;
+    let oldest = store.publish_one(draft("large")).await;
+    store.age(std::time::Duration::from_secs(3600)).await;
+    store
+        .execute(&format!("insert into outbox (topic, payload) select 'large', '1' from {}", numbers(WAITING)))
+        .await
+        .unwrap();
+    store.publish(vec![draft("small"); 3]).await;
+
+    let (bounded, exact) = (store.admin.bounded_stats().await.unwrap(), store.admin.stats().await.unwrap());
+
+    assert_eq!(exact[0].pending, WAITING + 1);
+    assert!(bounded[0].is_estimate() && bounded[0].pending.abs_diff(WAITING) < WAITING / 5, "{bounded:?}");
+    assert!(bounded[0].oldest_due_ms >= Some(3_600_000), "{oldest} is the oldest: {bounded:?}");
+    assert_eq!((bounded[1].pending, bounded[1].is_estimate()), (3, false));
 }

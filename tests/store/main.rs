@@ -52,6 +52,8 @@ mod lease;
 mod limits;
 /// Limits by key, raced for.
 mod limits_race;
+/// Keys behind backlogs and locked rows.
+mod lookahead;
 /// The ways in which MySQL and MariaDB differ.
 mod mysql;
 /// The table's name.
@@ -93,6 +95,8 @@ mod schema;
 mod servers;
 /// The values that a settle writes.
 mod settle;
+/// Open snapshots.
+mod snapshot;
 /// SQLite's system calls, made to fail.
 #[cfg(target_os = "linux")]
 mod sqlite_calls;

@@ -72,7 +72,9 @@ fn statement(text: &str) -> String {
     filled(text, "postgres", "shop")
 }
 
-pub const CLAIM_HEAD: &str = "claim (text[], bigint[], bigint, bigint, bigint, boolean)";
+pub const CLAIM_HEAD: &str = "claim (text[], bigint[], bigint, bigint, bigint, boolean, bigint[], uuid[])";
+/// The arguments with which one topic is read from its start.
+pub const FROM_START: &str = "'{0}', '{00000000-0000-0000-0000-000000000000}'";
 pub const CLAIM: &str = include_str!("../../host/store/src/postgres/sql/claim.sql");
 const DUE_TOPICS: &str = include_str!("../../host/store/src/postgres/sql/due_topics.sql");
 pub const SETTLE_HEAD: &str = "settle (uuid[], uuid[], text[], bigint[], text[], text[], text[], boolean[], bigint[], text[], bigint[], boolean[], boolean[])";
@@ -147,8 +149,10 @@ async fn a_claim_reads_only_the_rows_that_it_takes() {
     for cache in ["auto", "force_generic_plan", "force_custom_plan"] {
         set(&mut connection, "plan_cache_mode", cache).await;
         for execution in 1..=20 {
-            let claim = "execute claim ('{busy,nothing}', '{100,100}', 30000, 1048576, 4294967295, false)";
-            let (cost, plan) = Cost::of(&mut connection, claim).await;
+            let claim = format!(
+                "execute claim ('{{busy,nothing}}', '{{100,100}}', 30000, 1048576, 4294967295, false, {FROM_START})"
+            );
+            let (cost, plan) = Cost::of(&mut connection, &claim).await;
             // A claim reads each row once by the index of due messages, and once by id to update it; one more may be
             // read to see the end.
             cost.assert_reads_at_most(202.0, &plan);
@@ -190,7 +194,7 @@ async fn due_topics_cost_an_index_probe_each() {
     prepare(&mut connection, "due", DUE_TOPICS).await;
 
     for _ in 0..7 {
-        let (cost, plan) = Cost::of(&mut connection, "execute due").await;
+        let (cost, plan) = Cost::of(&mut connection, "execute due ('{}', '{}', '{}')").await;
         cost.assert_reads_at_most(6.0, &plan);
     }
 }
@@ -206,7 +210,7 @@ async fn thousands_of_topics_cost_probes_and_not_rows() {
     let mut connection = store.postgres_connection().await;
     prepare(&mut connection, "due", DUE_TOPICS).await;
 
-    let (cost, plan) = Cost::of(&mut connection, "execute due").await;
+    let (cost, plan) = Cost::of(&mut connection, "execute due ('{}', '{}', '{}')").await;
 
     assert_eq!(store.outbox.due_topics().await.unwrap().topics.len(), 3000);
     cost.assert_reads_at_most(3.0 * 3000.0, &plan);
@@ -280,6 +284,8 @@ async fn no_planner_setting_makes_a_claim_take_too_many() {
                 .bind(1i64 << 20)
                 .bind(i64::from(u32::MAX))
                 .bind(false)
+                .bind([0i64; 5])
+                .bind([uuid::Uuid::nil(); 5])
                 .fetch_all(&mut *transaction)
                 .await
                 .unwrap();

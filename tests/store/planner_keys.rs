@@ -3,14 +3,16 @@
 use sqlx::PgConnection;
 
 use crate::backend::TestStore;
-use crate::planner::{CLAIM, CLAIM_HEAD, Cost, RELEASE, RENEW, SETTLE, SETTLE_HEAD, prepare, rows, set, settles};
+use crate::planner::{
+    CLAIM, CLAIM_HEAD, Cost, FROM_START, RELEASE, RENEW, SETTLE, SETTLE_HEAD, prepare, rows, set, settles,
+};
 
 const READ_TURNS: &str = include_str!("../../host/store/src/postgres/sql/read_turns.sql");
 const READ_TURNS_HEAD: &str = "read_turns (text[], bigint, bigint, boolean, bigint, boolean)";
 const WRITE_TURNS: &str = include_str!("../../host/store/src/postgres/sql/write_turns.sql");
 const CLAIM_BY_KEY: &str = include_str!("../../host/store/src/postgres/sql/claim_by_key.sql");
 const CLAIM_BY_KEY_HEAD: &str =
-    "claim_by_key (text[], bigint[], bigint, bigint, bigint, bigint, bigint, boolean[], boolean)";
+    "claim_by_key (text[], bigint[], bigint, bigint, bigint, bigint, bigint, boolean[], boolean, bigint[], uuid[])";
 const SETTLE_DELETE: &str = include_str!("../../host/store/src/postgres/sql/settle_delete.sql");
 const SETTLE_DELETE_KEYLESS: &str = include_str!("../../host/store/src/postgres/sql/settle_delete_keyless.sql");
 const SETTLE_UPDATE_KEYLESS: &str = include_str!("../../host/store/src/postgres/sql/settle_update_keyless.sql");
@@ -47,13 +49,13 @@ async fn a_claim_by_key_reads_no_held_message() {
     for is_ordered in [true, false] {
         let write = write_turns(&mut connection, is_ordered).await;
         let claim = format!(
-            "execute claim_by_key ('{{busy}}', '{{16}}', 30000, 1048576, 4294967295, 200, 5, '{{{is_ordered}}}', false)"
+            "execute claim_by_key ('{{busy}}', '{{16}}', 30000, 1048576, 4294967295, 200, 5, '{{{is_ordered}}}', false, {FROM_START})"
         );
         for cache in ["auto", "force_generic_plan", "force_custom_plan"] {
             set(&mut connection, "plan_cache_mode", cache).await;
             for _ in 0..7 {
                 let (cost, plan) =
-                    Cost::of(&mut connection, "execute read_turns ('{busy}', 200, 16, true, 2, false)").await;
+                    Cost::of(&mut connection, &executes(READ_TURNS_HEAD, "'{busy}', 200, 16, true, 2, false")).await;
                 // The claim reads the due messages, and for each of their keys the message that has the turn and the
                 // first that waits.
                 cost.assert_reads_at_most(700.0, &plan);
@@ -201,7 +203,7 @@ async fn new_keys_are_not_compared_each_with_each() {
     prepare(&mut connection, "settle_delete (uuid[], uuid[], boolean[])", SETTLE_DELETE).await;
 
     let write = write_turns(&mut connection, true).await;
-    for execute in ["execute read_turns ('{busy}', 1000, 1000, true, 1, false)", &write] {
+    for execute in [&executes(READ_TURNS_HEAD, "'{busy}', 1000, 1000, true, 1, false"), &write] {
         let (cost, plan) = Cost::of(&mut connection, execute).await;
         assert!(cost.keys_read <= 4000.0 && cost.mismatches <= 1000.0, "{cost:?}:\n{plan:#}");
     }
@@ -236,10 +238,10 @@ async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
     set(&mut ends, "enable_nestloop", "off").await;
     set(&mut ends, "enable_bitmapscan", "off").await;
     let claiming = [
-        (CLAIM_HEAD, "('{busy}', '{100}', 30000, 1048576, 4294967295, false)"),
-        (CLAIM_BY_KEY_HEAD, "('{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{true}', false)"),
-        (CLAIM_BY_KEY_HEAD, "('{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{false}', false)"),
-        (READ_TURNS_HEAD, "('{busy}', 200, 16, true, 2, false)"),
+        (CLAIM_HEAD, "'{busy}', '{100}', 30000, 1048576, 4294967295, false"),
+        (CLAIM_BY_KEY_HEAD, "'{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{true}', false"),
+        (CLAIM_BY_KEY_HEAD, "'{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{false}', false"),
+        (READ_TURNS_HEAD, "'{busy}', 200, 16, true, 2, false"),
     ];
     prepare(&mut claims, CLAIM_HEAD, CLAIM).await;
     prepare(&mut claims, CLAIM_BY_KEY_HEAD, CLAIM_BY_KEY).await;
@@ -303,5 +305,5 @@ async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
 
 /// The EXECUTE text of a statement that was prepared with `head`.
 fn executes(head: &str, arguments: &str) -> String {
-    format!("execute {} {arguments}", head.split(' ').next().unwrap_or_default())
+    format!("execute {} ({arguments}, {FROM_START})", head.split(' ').next().unwrap_or_default())
 }

@@ -20,7 +20,7 @@ on_every_store! {
 
 impl TestStore {
     /// Claims as a relay does ahead of time, while all its slots are busy.
-    async fn claim_ahead(&self, slots: u32, order: Order) -> Vec<Claim> {
+    pub async fn claim_ahead(&self, slots: u32, order: Order) -> Vec<Claim> {
         let lanes = [Lane { idle: 0, ..Lane::new(TOPIC, slots, order) }];
         self.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims
     }

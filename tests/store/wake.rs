@@ -380,3 +380,21 @@ impl Producers {
         f64::from(sum) / during.as_secs_f64()
     }
 }
+
+#[tokio::test]
+async fn a_relay_that_is_woken_for_other_relays_messages_asks_for_no_notifications_for_a_while() {
+    let store = TestStore::postgres().await;
+    quiet(&store).await;
+    until_a_relay_sleeps(&store).await;
+    let notify =
+        format!("select pg_notify('{}', n::text) from generate_series(1, 50) as n", store.options.table.channel());
+    let deadline = Instant::now() + Duration::from_secs(60);
+
+    while sleepers(&store).await > 0 {
+        assert!(Instant::now() < deadline, "producers still notify");
+        store.execute(&notify).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+
+    until_a_relay_sleeps(&store).await;
+}

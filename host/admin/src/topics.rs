@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use outboxd_base::handler::{Handlers, Route};
+use outboxd_base::handler::Route;
 use outboxd_store::{Period, StoreError, TopicStats};
 use serde::Serialize;
 use tokio::time::timeout;
@@ -21,6 +21,10 @@ const TALLIES_WITHIN: Duration = Duration::from_secs(2);
 pub struct Topic {
     #[serde(flatten)]
     pub stats: TopicStats,
+    /// The counts above 100,000 may be estimates.
+    pub is_estimate: bool,
+    /// The counts are more than two minutes old, because counting fails or is slow.
+    pub is_stale: bool,
     /// No plugin of this relay handles the topic: its messages wait and spend no attempt.
     pub unrouted: bool,
     /// The plugin keeps failing on this relay. New messages are still tried, and failed ones wait without using attempts.
@@ -28,10 +32,16 @@ pub struct Topic {
 }
 
 impl Topic {
-    fn new(stats: TopicStats, handlers: &dyn Handlers) -> Self {
-        let route = handlers.route(&stats.topic);
+    fn new(stats: TopicStats, admin: &Admin) -> Self {
+        let route = admin.handlers.route(&stats.topic);
         let parked = route.as_ref().is_some_and(Route::is_parked);
-        Topic { unrouted: route.is_none(), parked, stats }
+        Topic {
+            is_estimate: stats.is_estimate(),
+            is_stale: admin.snapshot.load().is_stale(),
+            unrouted: route.is_none(),
+            parked,
+            stats,
+        }
     }
 
     /// Whether messages wait until an operator does something.
@@ -43,7 +53,7 @@ impl Topic {
 /// Lists the topics by name.
 pub fn by_name(admin: &Admin) -> Vec<Topic> {
     let snapshot = admin.snapshot.load();
-    snapshot.topics.iter().map(|stats| Topic::new(stats.clone(), &*admin.handlers)).collect()
+    snapshot.topics.iter().map(|stats| Topic::new(stats.clone(), admin)).collect()
 }
 
 /// Lists the topics that need an operator most first: stuck ones, then those with dead letters, then those with the
@@ -53,7 +63,7 @@ pub fn by_need(admin: &Admin, activity: &Activity) -> Vec<Topic> {
     // A topic whose messages are deleted when they are delivered may have none in the outbox.
     for name in activity.topics.keys().filter(|name| !name.is_empty()) {
         if !topics.iter().any(|topic| topic.stats.topic == *name) {
-            topics.push(Topic::new(TopicStats { topic: name.clone(), ..TopicStats::default() }, &*admin.handlers));
+            topics.push(Topic::new(TopicStats { topic: name.clone(), ..TopicStats::default() }, admin));
         }
     }
     topics.sort_by_key(|topic| Reverse((topic.is_stuck(), topic.stats.dead_letters() > 0, topic.stats.oldest_due_ms)));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outboxd_core::concurrency::Restraint;
 use outboxd_core::failure::{Contacts, Past};
 use outboxd_core::{
     Admission, BatchLimits, Checkpoint, Claim, Clues, FollowUp, MessageId, Order, Outcome, Rate, RetryPolicy, Target,
@@ -143,6 +144,33 @@ pub trait Handlers: Send + Sync {
     fn routing(&self) -> Vec<outboxd_core::Routing> {
         Vec::new()
     }
+
+    /// Returns `None` unless the relay may choose the plugin's concurrency.
+    fn scaling(&self, _plugin: &str) -> Option<Scaling> {
+        None
+    }
+
+    /// Returns the current limit of each plugin that has had messages, except those with batches.
+    fn concurrency(&self) -> Vec<PluginConcurrency> {
+        Vec::new()
+    }
+}
+
+/// What limits the growth of a plugin's concurrency.
+#[derive(Clone, Copy, Debug)]
+pub struct Scaling {
+    pub deadline: Duration,
+    /// The size of its recent instances.
+    pub instance_bytes: u64,
+}
+
+/// How many calls a plugin may run now, and why not more.
+#[derive(Clone, Debug)]
+pub struct PluginConcurrency {
+    pub plugin: Arc<str>,
+    pub limit: usize,
+    pub is_automatic: bool,
+    pub restraint: Restraint,
 }
 
 /// The handler of a topic, and the limits that apply to it.

@@ -52,7 +52,7 @@ pub fn configuration(config: &Config) -> String {
         format!("pooling = {}", quoted(pooling)),
         String::new(),
         "[relay]".into(),
-        format!("concurrency = {}", relay.concurrency),
+        format!("concurrency = {}", if relay.is_automatic() { quoted("auto") } else { relay.concurrency.to_string() }),
         format!("poll_interval = {}", time(relay.poll_interval)),
         format!("lease = {}", time(relay.lease)),
         format!("grace = {}", time(relay.grace)),

@@ -214,7 +214,7 @@ fn collector(reader: &Reader) -> Option<String> {
 fn relay(reader: &Reader) -> RelayOptions {
     let defaults = RelayOptions::default();
     let options = RelayOptions {
-        concurrency: integer(reader, "concurrency", 1..=10_000).unwrap_or(defaults.concurrency),
+        concurrency: concurrency(reader).unwrap_or(defaults.concurrency),
         poll_interval: positive(reader, "poll_interval").unwrap_or(defaults.poll_interval),
         lease: positive(reader, "lease").unwrap_or(defaults.lease),
         grace: reader.duration("grace").unwrap_or(defaults.grace),
@@ -225,6 +225,13 @@ fn relay(reader: &Reader) -> RelayOptions {
         reader.error("lease", "must be at least 1s, since it is renewed three times in its length");
     }
     options
+}
+
+fn concurrency(reader: &Reader) -> Option<usize> {
+    match reader.is_string("concurrency") {
+        true => reader.word("concurrency", &["auto"]).map(|_| RelayOptions::AUTOMATIC),
+        false => integer(reader, "concurrency", 1..=10_000),
+    }
 }
 
 fn retention(reader: &Reader) -> Retention {

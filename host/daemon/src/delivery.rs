@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use outboxd_base::handler::Handlers;
+use outboxd_base::platform;
 use outboxd_brokers::Brokers;
 use outboxd_core::connection::SeenAddresses;
 use outboxd_plugin::{MissingInsert, PluginHost, PluginOptions};
+use outboxd_relay::concurrency::ObservedHandlers;
 use outboxd_relay::metrics::MeteredHandlers;
 use outboxd_store::Store;
 use tokio::time::timeout;
 use tracing::warn;
 
-use super::options::plugin_options_beside;
+use super::options::{plugin_options_beside, relay_options};
 use crate::process::proxy;
 use outboxd_config::{Config, WrongSettings};
 #[cfg(feature = "otel")]
@@ -23,6 +25,9 @@ use outboxd_relay::traces::{CollectorTls, Traces};
 /// Longest time that spans may take to reach their collector once the relay has stopped. Later ones are lost.
 #[cfg(feature = "otel")]
 const TRACES_END: Duration = Duration::from_secs(1);
+
+/// The memory that automatic concurrency may fill with instances, if that of the machine is unknown. Bytes.
+const MEMORY_BUDGET_DEFAULT: u64 = 1 << 30;
 
 pub struct Delivery {
     pub plugins: Arc<PluginHost>,
@@ -61,7 +66,16 @@ impl Delivery {
         let plugins = PluginHost::start(options).map_err(WrongSettings::one)?;
         load(&plugins, plugins_within).await?;
 
-        let handlers: Arc<dyn Handlers> = Arc::new(MeteredHandlers::new(plugins.handlers()));
+        let relay = relay_options(config);
+        if relay.concurrency < config.relay.concurrency {
+            warn!(
+                "relay.concurrency is {}, but the sandbox's pool has room for {} calls; run more relays, or set pooling = \"off\"",
+                config.relay.concurrency, relay.concurrency
+            );
+        }
+        let memory_budget = platform::memory_bytes().map_or(MEMORY_BUDGET_DEFAULT, |bytes| bytes / 2);
+        let observed = Arc::new(ObservedHandlers::new(plugins.handlers(), &relay, memory_budget));
+        let handlers: Arc<dyn Handlers> = Arc::new(MeteredHandlers::new(observed));
         #[cfg(feature = "otel")]
         let traces = start_traces(config).map_err(WrongSettings::one)?;
         #[cfg(feature = "otel")]

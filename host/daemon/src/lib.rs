@@ -94,7 +94,7 @@ impl Daemon {
         let admin = server.as_ref().map(|server| server.sources(&config, &delivery, tokens.clone()));
         let (outboxes, router, sources) = match store {
             Some(store) => {
-                let outbox = OpenOutbox::new(store, delivery.handlers.clone(), config.relay.clone());
+                let outbox = OpenOutbox::new(store, delivery.handlers.clone(), options::relay_options(&config));
                 outbox.maintain(&tasks, retention.clone(), Gauges::Own);
                 tasks.start(|end| Scheduler::default().run(outbox.store.admin.clone(), delivery.handlers.clone(), end));
                 let settings = Arc::new((config.clone(), options.clone()));
@@ -116,6 +116,7 @@ impl Daemon {
         let plugins = delivery.plugins.clone();
         tasks.start(|end| async move { plugins.watch(end).await });
         tasks.start(|end| metrics::upkeep_until(metrics, end));
+        tasks.start(|end| outboxd_relay::concurrency::export_until(delivery.handlers.clone(), end));
         tasks.start(systemd::alive_until);
         announce(&config);
         let reload = Reload { load, config, retention, tokens, sources, plugins: delivery.plugins.clone() };

@@ -31,7 +31,7 @@ pub async fn run_once(
 ) -> anyhow::Result<Stopped> {
     let store = open(config, options).await?;
     let mut delivery = Delivery::prepare(config, Some(&store), None, Duration::MAX).await?;
-    let outbox = OpenOutbox::new(store, delivery.handlers.clone(), config.relay.clone());
+    let outbox = OpenOutbox::new(store, delivery.handlers.clone(), crate::options::relay_options(config));
     let (handlers, relay) = (delivery.handlers.clone(), outbox.relay(identity));
     let delivered = deliver_due(&outbox, &relay, &*handlers, &handlers.schedules(), shutdown).await;
     delivery.finish_traces().await;
@@ -54,7 +54,7 @@ pub(super) async fn deliver_due(
     let stopped = deliver(relay, handlers, admin, shutdown).await.context("cannot deliver")?;
     outbox.recent.tallying.share(admin).await;
     // A failure to count is ignored: everything that was due is delivered.
-    let topics = admin.stats().await.unwrap_or_default();
+    let topics = admin.bounded_stats().await.unwrap_or_default();
     metrics::tell_unrouted(&topics, handlers, &mut HashSet::new());
     Ok((stopped, scheduled.map(drop).context("cannot publish scheduled messages")))
 }

@@ -11,7 +11,8 @@ use outboxd_brokers::{BrokerOptions, Brokers, Route};
 use outboxd_core::DatabaseKind;
 use outboxd_core::connection::SeenAddresses;
 use outboxd_egress::AddressGuard;
-use outboxd_plugin::{Compiler, PluginOptions, SandboxOptions};
+use outboxd_plugin::{Compiler, POOLED_CALLS_MAX, PluginOptions, Pooling, SandboxOptions};
+use outboxd_relay::delivery::RelayOptions;
 use outboxd_store::{Notify, OnDelivered, PasswordSource, StoreOptions, TableName, UrlReader};
 
 use super::rds::RdsTokens;
@@ -80,6 +81,12 @@ fn cache_dir() -> PathBuf {
     dir.join("compiled")
 }
 
+/// The options of the delivery loop, with no more calls than the sandbox's pool has instances for.
+pub(super) fn relay_options(config: &Config) -> RelayOptions {
+    let calls_max = if config.pooling == Pooling::Off { usize::MAX } else { POOLED_CALLS_MAX };
+    RelayOptions { concurrency: config.relay.concurrency.min(calls_max), ..config.relay.clone() }
+}
+
 /// Options of the sandbox. No plugin can reach `refused_addresses`, which are the database's and the relay's own.
 pub fn plugin_options(config: &Config, refused_addresses: Vec<SocketAddr>) -> PluginOptions {
     plugin_options_beside(config, refused_addresses, &SeenAddresses::default())
@@ -98,11 +105,11 @@ pub(super) fn plugin_options_beside(
         trust: config.trust.clone(),
         ceiling: config.ceiling.clone(),
         default_policy: config.retry.clone(),
-        default_concurrency: (config.relay.concurrency / 4).max(1),
+        default_concurrency: config.relay.plugin_concurrency(),
         missing_insert: None,
         sandbox: SandboxOptions {
             pooling: config.pooling,
-            slots: config.relay.concurrency,
+            slots: relay_options(config).calls_max(),
             secrets: config.secrets.clone(),
             credentials: config.credentials.clone(),
             brokers: Brokers::new(broker_routes_beside(config, &refused_addresses, database)),

@@ -92,7 +92,7 @@ pub async fn choose(
     }
     search.failed |= search.states == [State::Dead] && search.reasons.is_empty() && query.id.is_none();
     if search.topics.is_empty() {
-        let topics = store.stats().await?.into_iter().map(|stats| stats.topic);
+        let topics = store.bounded_stats().await?.into_iter().map(|stats| stats.topic);
         search.topics = topics.filter(|topic| handles(plugin, topic)).collect();
     }
     if search.topics.is_empty() { Ok(vec![]) } else { find::all(store, &query, None, limit).await }

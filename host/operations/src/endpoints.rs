@@ -234,7 +234,7 @@ pub async fn enable_and_resend(
     spacing: Duration,
 ) -> Result<u64, OperationError> {
     // In an ordered topic, events that are due meanwhile would overtake the missed ones.
-    let topics = store.stats().await?.into_iter().map(|stats| stats.topic);
+    let topics = store.bounded_stats().await?.into_iter().map(|stats| stats.topic);
     for topic in topics.filter(|topic| CopyTopic::is_for_endpoints(topic)) {
         store.pause_key(&topic, &endpoint.id, RESEND_PAUSE_MAX).await?;
     }

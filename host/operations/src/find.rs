@@ -70,6 +70,19 @@ pub async fn page(
         searched: stopped_at.filter(|_| !count.more).map(|_| size),
         older_undelivered: vec![],
     };
+    // A text that is a whole key is found at any age.
+    if let Some(key) = query.search.text.clone().filter(|_| after.is_none() && query.search.keys.is_empty())
+        && ids.len() < limit
+        && stopped_at.is_some()
+        && let Some(mut by_key) = query.clone().within(&[State::Delivered])
+        && store.finds_keys().await?
+    {
+        by_key.search.keys = vec![key];
+        let (mut older, _) = window(store, &by_key, stopped_at, limit).await?;
+        older.ids.truncate(limit - ids.len());
+        found.count.count += older.ids.len() as u64;
+        found.messages.extend(store.listed(&older.ids, Extent::ROWS).await?);
+    }
     if ids.len() < limit
         && stopped_at.is_some()
         && query.search.takes(State::Delivered)
@@ -223,4 +236,12 @@ pub async fn fitting(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Vec<Messa
 /// Says that a search has not seen all messages.
 pub fn only_searched(searched: u32, after: Option<MessageId>) -> String {
     format!("only the {} {} messages were searched", if after.is_some() { "next" } else { "newest" }, number(searched))
+}
+
+/// Says how to speed up a search that may be for a key, if the outbox lacks the index.
+pub async fn index_advice(store: &dyn OutboxAdmin, query: &Query) -> Option<&'static str> {
+    let may_be_key =
+        query.search.takes(State::Delivered) && (!query.search.keys.is_empty() || query.search.text.is_some());
+    let lacks_index = may_be_key && store.finds_keys().await.is_ok_and(|finds| !finds);
+    lacks_index.then_some("to find a delivered message of any age by its key, run \"outboxd migrate --index-keys\"")
 }

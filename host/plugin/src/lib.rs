@@ -53,7 +53,7 @@ pub use reload::{
     Flaw, ManifestFile, ManifestRules, MinisignKey, MissingInsert, Trust, Watch, is_plugin, try_watching,
 };
 pub use runtime::script::EngineState;
-pub use runtime::{Pooling, SandboxOptions};
+pub use runtime::{POOLED_CALLS_MAX, Pooling, SandboxOptions};
 pub use test_cases::{Golden, read_goldens};
 
 /// The engine that runs the guests.

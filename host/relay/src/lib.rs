@@ -3,6 +3,7 @@
 //! It calls plugins only through `outboxd_base::handler`, so it builds and is simulated without wasmtime and without
 //! broker clients.
 
+pub mod concurrency;
 pub mod delivery;
 pub mod maintenance;
 pub mod metrics;

@@ -229,6 +229,9 @@ pub struct StatsArgs {
     /// Admin address of a running relay, used to find parked topics, or "off" [default: 127.0.0.1:8787]
     #[arg(long, value_name = "ADDR|off", env = "OUTBOXD_ADMIN", hide_env_values = true)]
     pub admin: Option<String>,
+    /// Count every undelivered message, instead of estimating those above 100,000 per topic and state
+    #[arg(long)]
+    pub exact: bool,
     /// Print JSON
     #[arg(long)]
     pub json: bool,

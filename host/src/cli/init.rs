@@ -119,6 +119,9 @@ plugins = "plugins"
 # The page that shows messages and plugins, for this machine only.
 admin = "127.0.0.1:8787"
 
+# Runs more calls at once while a target keeps up, and fewer when it refuses them.
+relay.concurrency = "auto"
+
 # Plugins cannot reach this machine or its network, unless you allow it here:
 # [sandbox]
 # private_networks = ["127.0.0.0/8"]

@@ -70,7 +70,7 @@ pub async fn messages(global: &Global, command: MessagesCommand) -> anyhow::Resu
 pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
     let query = args.filters.terms().query().map_err(WrongSettings::one)?;
     let (mut outboxes, after, limit) = (outbox::all(global).await?, args.after.map(MessageId), args.limit as usize);
-    let query = &query;
+    let (query, began) = (&query, std::time::Instant::now());
     let found =
         outboxes.search(limit, |store: Store| async move { search(&*store.admin, query, after, limit).await }).await?;
     outbox::note_unavailable(&outboxes.unavailable);
@@ -87,6 +87,11 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
     } else {
         let head = ["id", "topic", "key", "state", "attempts", "published", "reason", "error"];
         output::line(output::named_table(&head, &messages, |message| row(message)));
+    }
+    if let Some(store) = outbox::alone(&outboxes).filter(|_| found.searched.is_some() || began.elapsed().as_secs() > 0)
+        && let Some(advice) = find::index_advice(store, query).await
+    {
+        output::note(advice);
     }
     if let Some(next) = found.next {
         let has_more = found.count.more || found.count.count > found.messages.len() as u64;

@@ -22,6 +22,9 @@ pub struct MigrateArgs {
     /// Enable cancel, replace, binary payloads and endpoints on an upgraded outbox; stop all older relays first
     #[arg(long, conflicts_with = "print")]
     pub enable_features: bool,
+    /// Add the index that finds delivered messages by key to an upgraded outbox
+    #[arg(long, conflicts_with = "print")]
+    pub index_keys: bool,
 }
 
 pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
@@ -117,6 +120,10 @@ async fn migrate_one(config: &Config, outbox: &OutboxConfig, args: &MigrateArgs)
     });
     if migrated.from != 0 {
         procedures.installed.iter().for_each(|name| line(&format!("procedure {name} was installed")));
+    }
+    if args.index_keys {
+        outboxd_store::index_keys(&options).await.context("cannot build the index")?;
+        line("delivered messages are indexed by key");
     }
     if args.enable_features {
         outboxd_store::enable_features(&options).await.context("cannot enable the features")?;

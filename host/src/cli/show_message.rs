@@ -39,7 +39,7 @@ pub async fn show(global: &Global, id: &IdPart, json: bool) -> anyhow::Result<()
         output::line(format!("{:<10} {}", "outbox", found.name));
     }
     // The counts only tell whether the topic is paused, so the message is shown without them if they fail.
-    output::line(render(&story, &store.stats().await.unwrap_or_default()));
+    output::line(render(&story, &store.bounded_stats().await.unwrap_or_default()));
     Ok(())
 }
 

@@ -24,6 +24,8 @@ const PATIENCE: Duration = Duration::from_secs(2);
 struct Row {
     #[serde(flatten)]
     stats: TopicStats,
+    /// The counts above 100,000 may be estimates.
+    is_estimate: bool,
     /// No plugin handles the topic: its messages wait and spend no attempt. The relay at the admin address knows; the
     /// plugins folder is read if none answers.
     unrouted: bool,
@@ -46,7 +48,10 @@ pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
     let overrides = Overrides { plugins: args.plugins, admin: args.admin, ..Overrides::default() };
     let config = settings::load(global, overrides, Purpose::Outbox)?;
     let (mut outboxes, routed) = (outbox::all(global).await?, Routed::read(&config.plugins));
-    let counted = outboxes.all(|store: Store| async move { store.admin.stats().await }).await;
+    let is_exact = args.exact;
+    let count =
+        |Store { admin, .. }| async move { if is_exact { admin.stats().await } else { admin.bounded_stats().await } };
+    let counted = outboxes.all(count).await;
     // Several outboxes are listed with their errors, even if all have one.
     let (counted, failure) = match counted {
         Err(error) if outboxes.unavailable.len() > 1 => (vec![], Some(error)),
@@ -61,7 +66,7 @@ pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
     }
     let mut rows = Vec::new();
     for Target { name, handle: topics, .. } in counted {
-        let lines = topics.into_iter().map(|stats| Line::Topic(row(&name, stats, &routed, relay.as_ref())));
+        let lines = topics.into_iter().map(|stats| Line::Topic(row(&name, stats, is_exact, &routed, relay.as_ref())));
         let before = rows.len();
         rows.extend(lines.map(|item| Named { outbox: name.clone(), item }));
         if rows.len() == before && !name.is_empty() && !args.json {
@@ -112,12 +117,12 @@ async fn ask_relay(config: &Config) -> Option<RelayTopics> {
     )
 }
 
-fn row(outbox: &str, stats: TopicStats, routed: &Routed, relay: Option<&RelayTopics>) -> Row {
+fn row(outbox: &str, stats: TopicStats, is_exact: bool, routed: &Routed, relay: Option<&RelayTopics>) -> Row {
     // The relay knows best, since it may have refused a plugin. It knows nothing yet of a topic that is new.
     let seen = relay.and_then(|relay| relay.get(&(outbox.to_owned(), stats.topic.clone())));
     let unrouted = seen.and_then(|seen| seen["unrouted"].as_bool()).unwrap_or_else(|| !routed.contains(&stats.topic));
     let parked = relay.map(|_| seen.is_some_and(|seen| seen["parked"] == true));
-    Row { stats, unrouted, parked }
+    Row { is_estimate: stats.is_estimate() && !is_exact, stats, unrouted, parked }
 }
 
 fn cells(row: &Row) -> Vec<String> {
@@ -125,6 +130,9 @@ fn cells(row: &Row) -> Vec<String> {
     let mut notes = Vec::new();
     if stats.paused {
         notes.push("paused".to_owned());
+    }
+    if row.is_estimate {
+        notes.push("estimated; --exact counts all".to_owned());
     }
     if stats.scheduled > 0 {
         notes.push(format!("scheduled for later: {}", stats.scheduled));

@@ -39,7 +39,7 @@ async fn pause_in(admin: &dyn OutboxAdmin, topics: &[String]) -> anyhow::Result<
 pub async fn warn_if_unknown(admin: &dyn OutboxAdmin, named: &[String]) {
     // A failure to count is ignored: the command itself is done.
     if !named.is_empty()
-        && let Ok(topics) = admin.stats().await
+        && let Ok(topics) = admin.bounded_stats().await
     {
         named.iter().filter_map(|topic| unknown_topic(topic, &topics)).for_each(output::line);
     }
@@ -49,7 +49,7 @@ pub async fn warn_if_unknown(admin: &dyn OutboxAdmin, named: &[String]) {
 pub async fn note_failed_copies(admin: &dyn OutboxAdmin, named: &[String]) {
     // The note is only a hint, so an error in counting is ignored.
     if !named.is_empty()
-        && let Ok(topics) = admin.stats().await
+        && let Ok(topics) = admin.bounded_stats().await
     {
         let failed = copies::confirmed(admin, copies::failed(&topics, named), |copies| copies.topic).await;
         for copies in failed.unwrap_or_default() {

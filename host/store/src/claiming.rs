@@ -1,15 +1,19 @@
 //! The claim algorithm that all databases share. It assigns per-key slots first if too few messages can start.
 //!
-//! One claim in 16 does so even when the relay is busy, so new keys do not starve.
+//! One claim in 16 does so even when the relay is busy, so new keys do not starve. `lookahead.rs` finds those that are
+//! further back.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use async_trait::async_trait;
-use outboxd_core::failure::{Past, Pick};
+use outboxd_core::due_bounds::{DueBounds, Starts};
+use outboxd_core::failure::{Past, Pick, Position};
 use outboxd_core::{Claim, Lane, Order};
+use parking_lot::Mutex;
 
+use crate::lookahead::{Edge, Lookahead, look};
 use crate::turns::ArrangeMode;
 use crate::{ClaimTerms, Claimed, StoreError};
 
@@ -20,68 +24,132 @@ const ARRANGE_EVERY: u32 = 16;
 /// A claimed message with its past.
 pub(crate) type Taken = (Claim, Past);
 
-/// The operations that [`claim`] needs from a database.
+/// What a store keeps from one claim to the next.
+#[derive(Default)]
+pub(crate) struct ClaimState {
+    /// Number of claims since keys were last arranged.
+    unarranged: AtomicU32,
+    pub(crate) bounds: Mutex<DueBounds>,
+    pub(crate) lookahead: Mutex<Lookahead>,
+}
+
+/// The operations that [`claim`] needs from a database. Each reads a topic's due messages from its start on.
 #[async_trait]
 pub(crate) trait Claims: Sync {
     /// Leases due messages. A message with a key is only taken if it has a slot.
-    async fn take(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Vec<Taken>, StoreError>;
+    async fn take(&self, lanes: &[Lane], terms: ClaimTerms, starts: &Starts) -> Result<Vec<Taken>, StoreError>;
 
     /// Gives free slots to waiting messages and holds the other due ones. It finds keys among the due messages of
     /// `pick`. Returns how many keys changed.
-    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick) -> Result<u64, StoreError>;
+    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError>;
 
-    /// Number of claims since keys were last arranged.
-    fn unarranged(&self) -> &AtomicU32;
+    /// Returns `None` if too few messages are due.
+    async fn window_start(&self, topic: &str, start: Position, edge: Edge) -> Result<Option<Position>, StoreError>;
+
+    fn state(&self) -> &ClaimState;
 }
 
-/// Claims messages. If a lane returns fewer than could start immediately, this arranges its keys and claims again.
+/// Claims messages. Once one is leased, no error is returned, or its lease would expire.
 pub(crate) async fn claim(
     store: &impl Claims,
     lanes: &[Lane],
     terms: ClaimTerms,
 ) -> Result<(Claimed, Vec<Past>), StoreError> {
-    let mut claims = store.take(lanes, terms).await?;
+    let state = store.state();
+    let starts = state.bounds.lock().starts(lanes.iter().map(|lane| &lane.topic));
+    let by_key = Vec::from_iter(lanes.iter().filter(|lane| is_by_key(lane) && !terms.only_first()));
+    let turn = state.lookahead.lock().turn(&by_key);
+    let mut claims = match turn {
+        Some(lane) => look(store, lane, terms, ArrangeMode::Busy, starts.of(&lane.topic)).await.0,
+        None => Vec::new(),
+    };
+    let mut more = match claim_oldest(store, &left(lanes, &claims), terms, &starts).await {
+        Ok((oldest, more)) => {
+            claims.extend(oldest);
+            more
+        }
+        Err(error) if claims.is_empty() => return Err(error),
+        Err(_) => false,
+    };
     let found = found(&claims);
     let found = |lane: &Lane| found.get(&lane.topic).copied().unwrap_or(0);
-    let by_key = lanes.iter().filter(|lane| lane.order != Order::None && lane.slots > 0);
+    if !by_key.is_empty() {
+        state.lookahead.lock().has_backlog =
+            by_key.iter().any(|lane| found(lane) >= lane.slots || (more && found(lane) == 0));
+    }
+    // Such a topic is due, but nothing in its oldest window can start.
+    for lane in Vec::from_iter(by_key.into_iter().filter(|lane| !more && lane.idle > 0 && found(lane) == 0)) {
+        let (further, may_find_more) = look(store, lane, terms, ArrangeMode::Idle, starts.of(&lane.topic)).await;
+        claims.extend(further);
+        more |= may_find_more;
+    }
+    let mut bounds = state.bounds.lock();
+    for lane in lanes.iter().filter(|lane| lane.slots > 0) {
+        // Another poll may have moved the start back meanwhile.
+        let read_all = starts.of(&lane.topic) <= bounds.starts([&lane.topic].into_iter()).of(&lane.topic);
+        let takes_any = read_all && lane.order == Order::None && !terms.only_first() && terms.lapses_max > 0;
+        bounds.claimed(&lane.topic, found(lane), takes_any);
+    }
+    claims.sort_by_key(|(claim, _)| claim.message.id);
+    let (claims, pasts) = claims.into_iter().unzip();
+    Ok((Claimed { claims, more }, pasts))
+}
+
+/// If a lane returns fewer than could start immediately, this arranges its keys and claims again. Also returns whether a
+/// key changed.
+async fn claim_oldest(
+    store: &impl Claims,
+    lanes: &[Lane],
+    terms: ClaimTerms,
+    starts: &Starts,
+) -> Result<(Vec<Taken>, bool), StoreError> {
+    if lanes.is_empty() {
+        return Ok(Default::default());
+    }
+    let (mut claims, unarranged) = (store.take(lanes, terms, starts).await?, &store.state().unarranged);
+    let found = found(&claims);
+    let found = |lane: &Lane| found.get(&lane.topic).copied().unwrap_or(0);
+    let by_key = lanes.iter().filter(|lane| is_by_key(lane));
     let (idle, busy): (Vec<Lane>, Vec<Lane>) = by_key.cloned().partition(|lane| found(lane) < lane.idle);
     let is_short = |lane: &&Lane| matches!(lane.order, Order::Limited { .. }) && found(lane) < lane.slots;
     let (asked, mode) = if !idle.is_empty() {
         (idle, ArrangeMode::Idle)
-    } else if !busy.is_empty() && store.unarranged().fetch_add(1, Relaxed) >= ARRANGE_EVERY {
+    } else if !busy.is_empty() && unarranged.fetch_add(1, Relaxed) >= ARRANGE_EVERY {
         (busy, ArrangeMode::Busy)
     } else {
         (busy.iter().filter(is_short).cloned().collect(), ArrangeMode::Ended)
     };
     if asked.is_empty() {
-        return Ok(claimed(claims, false));
+        return Ok((claims, false));
     }
     if mode != ArrangeMode::Ended {
-        store.unarranged().store(0, Relaxed);
+        unarranged.store(0, Relaxed);
     }
-    // Return the messages that are already claimed even on an error, or their leases would expire.
     // While the relay is saturated, a retry might keep a slot for long without using it.
     let is_saturated = mode == ArrangeMode::Busy && terms.pick == Pick::OLDEST;
     let pick = if is_saturated { Pick::Any { favors_retries: false } } else { terms.pick };
-    let changed = match store.arrange(&asked, mode, pick).await {
+    let changed = match store.arrange(&asked, mode, pick, starts).await {
         Err(error) if claims.is_empty() => return Err(error),
         changed => changed.unwrap_or(0),
     };
-    if changed > 0 {
-        let left: Vec<Lane> =
-            asked.into_iter().map(|lane| Lane { slots: lane.slots.saturating_sub(found(&lane)), ..lane }).collect();
-        match store.take(&left, terms).await {
+    let left = left(&asked, &claims);
+    if changed > 0 && !left.is_empty() {
+        match store.take(&left, terms, starts).await {
             Err(error) if claims.is_empty() => return Err(error),
             more => claims.extend(more.unwrap_or_default()),
         }
-        claims.sort_unstable_by_key(|(claim, _)| claim.message.id);
     }
-    Ok(claimed(claims, changed > 0))
+    Ok((claims, changed > 0))
 }
 
-fn claimed(taken: Vec<Taken>, more: bool) -> (Claimed, Vec<Past>) {
-    let (claims, pasts) = taken.into_iter().unzip();
-    (Claimed { claims, more }, pasts)
+/// Returns the lanes that still have slots after these claims.
+fn left(lanes: &[Lane], claims: &[Taken]) -> Vec<Lane> {
+    let found = found(claims);
+    let left = lanes.iter().map(|lane| {
+        let found = found.get(&lane.topic).copied().unwrap_or(0);
+        Lane { slots: lane.slots.saturating_sub(found), idle: lane.idle.saturating_sub(found), ..lane.clone() }
+    });
+    left.filter(|lane| lane.slots > 0).collect()
 }
 
 /// Counts the claims of each topic.
@@ -91,6 +159,10 @@ fn found(claims: &[Taken]) -> HashMap<Arc<str>, u32> {
         *found.entry(claim.message.topic.clone()).or_default() += 1;
     }
     found
+}
+
+fn is_by_key(lane: &Lane) -> bool {
+    lane.order != Order::None && lane.slots > 0
 }
 
 /// Splits the non-empty lanes into those without and those with per-key limits. Each kind has its own statement.

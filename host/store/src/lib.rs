@@ -22,12 +22,14 @@ mod error;
 mod from_row;
 mod invalid_topics;
 mod key_updates;
+mod lookahead;
 mod memory;
 mod migrate;
 mod mysql;
 mod objects;
 mod options;
 mod outbox;
+mod polling;
 mod postgres;
 mod refusals;
 mod retries;
@@ -64,7 +66,7 @@ pub use endpoints::{
 pub use error::StoreError;
 pub use memory::{MemoryCancelled, MemoryMessage, MemoryStore};
 pub use migrate::{
-    PendingProcedures, Printed, Procedures, check_version, enable_features, migrate, migrate_explicitly,
+    PendingProcedures, Printed, Procedures, check_version, enable_features, index_keys, migrate, migrate_explicitly,
     print_migrations, repair,
 };
 pub use options::{Notify, OnDelivered, PasswordSource, Pooler, SqliteSynchronous, StoreOptions, UrlReader};

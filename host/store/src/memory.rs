@@ -11,7 +11,6 @@ mod replay;
 mod schedules;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use outboxd_core::failure::Wait;
@@ -21,6 +20,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 pub use self::cancel::MemoryCancelled;
+use crate::claiming::ClaimState;
 use crate::retries::UNCALLED;
 use crate::row::milliseconds;
 use crate::wake::Signal;
@@ -35,7 +35,7 @@ pub struct MemoryStore {
     payload_max: u64,
     on_delivered: OnDelivered,
     signal: Signal,
-    unarranged: AtomicU32,
+    claim_state: ClaimState,
 }
 
 pub(crate) struct Table {
@@ -126,7 +126,7 @@ impl MemoryStore {
             payload_max,
             on_delivered,
             signal: Signal::default(),
-            unarranged: AtomicU32::new(0),
+            claim_state: Default::default(),
         }
     }
 

@@ -62,6 +62,17 @@ pub async fn enable_features(options: &StoreOptions) -> Result<(), StoreError> {
     }
 }
 
+/// Builds the optional index that finds delivered messages by key. That reads the whole table and has no time limit. Only on
+/// SQLite do producers wait meanwhile.
+pub async fn index_keys(options: &StoreOptions) -> Result<(), StoreError> {
+    match connect::kind(&options.url)? {
+        DatabaseKind::Postgres => postgres::index_keys(options).await,
+        // Its index of keys has every message.
+        DatabaseKind::MySql => Ok(()),
+        DatabaseKind::Sqlite => sqlite::index_keys(options).await,
+    }
+}
+
 /// What a migration did about the stored procedures of MySQL and MariaDB.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Procedures {

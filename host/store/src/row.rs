@@ -28,19 +28,6 @@ fn plain(text: Option<Text>) -> Option<String> {
 }
 
 from_row! {
-    pub(crate) struct DueRow {
-        topic: Text,
-        oldest_due_ms: i64,
-    }
-}
-
-impl From<DueRow> for (i64, String) {
-    fn from(row: DueRow) -> Self {
-        (row.oldest_due_ms, row.topic.0)
-    }
-}
-
-from_row! {
     pub(crate) struct SpacedRow {
         topic: Text,
         wait_ms: i64,

@@ -14,7 +14,8 @@ const OBJECTS: &str = "control keys interventions tallies schedules replacements
     endpoint_add endpoint_update endpoint_rotate endpoint_disable endpoint_enable endpoint_delete endpoint_test";
 
 /// The slots of indexes and triggers, with the ends of their names.
-const INDEXES_AND_TRIGGERS: [(&str, &str); 15] = [
+const INDEXES_AND_TRIGGERS: [(&str, &str); 16] = [
+    ("key_index", "by_key"),
     ("due_index", "due"),
     ("endpoint_index", "by_endpoint"),
     ("dedup_index", "dedup"),
@@ -91,7 +92,8 @@ impl Names {
         names.set("endpoint_index_literal", literal(&qualified(&table.derived("by_endpoint"))));
         names.set("wake_literal", literal(&format!("{}()", qualified(&table.derived("wake")))));
         names.set("channel_literal", literal(&table.channel()));
-        fragments!(names, "postgres/sql": summary scan endpoint_columns not_cancelled next_history lease claimed pass_slot lease_horizon);
+        fragments!(names, "postgres/sql": summary scan endpoint_columns not_cancelled next_history lease claimed pass_slot lease_horizon
+            lane_start unfinished snapshot_age);
         names.set_fragment(
             "is_waiting_replay",
             r#"({is_first_attempt} and history::jsonb @> '[{"result": "delivered"}]')"#,
@@ -157,7 +159,8 @@ impl Names {
             r#"({is_first_attempt} and instr(history, '"result":"delivered"') > 0)"#,
         );
         names.set("random_base64", [SQLITE_RANDOM_DIGIT; 32].join("\n        || "));
-        fragments!(names, "sqlite/sql": summary endpoint_columns not_cancelled next_history lease claimed topics_of_copies lease_horizon);
+        names.set("key_index_name", literal(&table.derived("by_key")));
+        fragments!(names, "sqlite/sql": unfinished summary endpoint_columns not_cancelled next_history lease claimed topics_of_copies lease_horizon);
         Ok(names)
     }
 

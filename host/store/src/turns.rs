@@ -9,6 +9,11 @@ use serde::Serialize;
 use crate::from_row::from_row;
 use crate::key_updates::{KeyUpdate, StoredKey};
 
+/// A key that has been free for a second is paused if its next message is locked: briefly at first, since most locks end at
+/// once. The free keys are read oldest first, so many such keys would hide all others. `write_turns.sql` has the same for
+/// PostgreSQL. Milliseconds, and the pause's cause.
+pub(crate) const LOCKED_KEY: (i64, [i64; 2], &str) = (1000, [100, 2000], "locked");
+
 /// Why keys are being arranged, which decides which keys are read and which messages are held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ArrangeMode {

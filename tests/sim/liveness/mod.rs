@@ -52,7 +52,9 @@ fn a_burst_of_bad_payloads_delays_no_valid_message() {
 
 #[test]
 fn retries_that_hang_leave_slots_for_first_attempts() {
-    run(Plan { bad: Some(Kind::Hangs), traffic: 10 * MINUTE, ..Plan::default() });
+    for has_automatic_concurrency in [false, true] {
+        run(Plan { bad: Some(Kind::Hangs), traffic: 10 * MINUTE, has_automatic_concurrency, ..Plan::default() });
+    }
     for (topics, order) in [(1, Order::None), (40, Order::None), (1, LIMITED), (40, LIMITED)] {
         let trouble = Trouble::Burst(Kind::HangsWhenRetried);
         run(Plan { trouble, topics, order, restarts: true, traffic: MINUTE, quiet: MINUTE, ..Plan::default() });

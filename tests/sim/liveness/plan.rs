@@ -57,6 +57,7 @@ pub struct Plan {
     pub topics: u8,
     pub order: Order,
     pub has_batches: bool,
+    pub has_automatic_concurrency: bool,
     pub max_attempts: u32,
     /// The random number of every delay, so that the plain schedule is known. `None` draws them.
     pub jitter: Option<f64>,
@@ -79,6 +80,7 @@ impl Default for Plan {
             topics: 1,
             order: Order::None,
             has_batches: false,
+            has_automatic_concurrency: false,
             max_attempts: RetryPolicy::default().max_attempts,
             jitter: None,
             every: Duration::from_secs(1),
@@ -120,6 +122,7 @@ impl Plan {
             bad: rng.bool().then_some(bad),
             trouble,
             quiet: 20 * MINUTE,
+            has_automatic_concurrency: rng.bool(),
             ..Plan::default()
         }
     }

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route};
+use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route, Scaling};
 use outboxd_core::failure::{Contacts, Dependency, Fault, Past};
 use outboxd_core::{BatchLimits, Blame, Claim, Health, Outcome, Reason, Target};
 use tokio::time::{Instant, sleep};
@@ -65,6 +65,10 @@ impl Handlers for Folder {
 
     fn plugins(&self) -> usize {
         1
+    }
+
+    fn scaling(&self, _: &str) -> Option<Scaling> {
+        Some(Scaling { deadline: DEADLINE, instance_bytes: 1 })
     }
 
     fn digest(&self, _: &str) -> Option<Arc<str>> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_core::{Jitter, Order, PAYLOAD_BYTES_MAX_DEFAULT};
+use outboxd_relay::concurrency::ObservedHandlers;
 use outboxd_relay::delivery::{Relay, RelayOptions};
 use outboxd_store::{MemoryMessage, MemoryStore, OnDelivered, OutboxAdmin};
 use tokio::time::sleep;
@@ -54,12 +55,12 @@ impl World {
     fn start(&self) -> CancellationToken {
         let (dice, jitter) = (self.dice.clone(), self.journal.plan.jitter);
         let jitter = Arc::new(move || Jitter::new(jitter.unwrap_or_else(|| dice.draw(|rng| rng.f64()))));
-        let relay = Relay::new(
-            self.store.clone(),
-            Arc::new(Folder::new(self.journal.clone())),
-            jitter,
-            RelayOptions::default(),
-        );
+        let mut options = RelayOptions::default();
+        if self.journal.plan.has_automatic_concurrency {
+            options.concurrency = RelayOptions::AUTOMATIC;
+        }
+        let handlers = ObservedHandlers::new(Arc::new(Folder::new(self.journal.clone())), &options, u64::MAX);
+        let relay = Relay::new(self.store.clone(), Arc::new(handlers), jitter, options);
         let shutdown = CancellationToken::new();
         let token = shutdown.clone();
         tokio::spawn(async move { relay.run(token).await });

@@ -62,6 +62,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     let discarded = search.discarded();
     let Searched { title, terms, query, after, .. } = search;
     let found = find::page(&*admin.store, &query, after, PAGE).await?;
+    let advice = if found.searched.is_some() { find::index_advice(&*admin.store, &query).await } else { None };
     let page = |after: Option<&str>| link_with("/messages", &terms, &[("after", after)]);
     let applies = |action: Action| action.states().iter().any(|state| query.search.takes(*state));
     let is_empty = found.messages.is_empty() && found.older_undelivered.is_empty();
@@ -88,6 +89,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         @if let Some(searched) = found.searched {
             p.caveat { (sentence(&find::only_searched(searched, after))) ". Filter by state or time, or continue with the older messages below." }
         }
+        @if let Some(advice) = advice { p.caveat { (sentence(advice)) "." } }
         @if is_empty { p.panel.empty { "No messages match." } } @else {
             form.panel method="post" {
                 (csrf_field())

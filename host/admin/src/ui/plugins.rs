@@ -1,7 +1,9 @@
 //! The plugins on the overview.
 
 use maud::{Markup, html};
+use outboxd_base::handler::PluginConcurrency;
 use outboxd_base::times::relative;
+use outboxd_core::concurrency::Restraint;
 use outboxd_plugin::PluginInfo;
 
 use super::layout::text;
@@ -17,24 +19,44 @@ fn reaches(plugin: &PluginInfo) -> String {
     if grants.is_empty() { "nothing".into() } else { grants.join(", ") }
 }
 
-/// Shows one short row for each plugin. Only errors and canaries add lines.
-pub fn list(plugins: &[PluginInfo]) -> Markup {
+/// Shows one short row for each plugin. Only errors, canaries and limits add lines.
+pub fn list(plugins: &[PluginInfo], limits: &[PluginConcurrency]) -> Markup {
+    let limit = |plugin: &PluginInfo| limits.iter().find(|limit| *limit.plugin == plugin.name);
     html! {
         @if plugins.is_empty() {
             p.panel.empty { "No plugin is loaded, so nothing is delivered. Put a component (NAME.wasm) or a source file (NAME.ts) into the plugins folder." }
         } @else {
-            ul.rows.panel.plugins { @for plugin in plugins { (row(plugin)) } }
+            ul.rows.panel.plugins { @for plugin in plugins { (row(plugin, limit(plugin))) } }
         }
     }
 }
 
-fn row(plugin: &PluginInfo) -> Markup {
+/// Says what limits a plugin's calls, unless it has a fixed limit that is enough.
+fn concurrency(PluginConcurrency { limit, is_automatic, restraint, .. }: &PluginConcurrency) -> Option<String> {
+    let why = match restraint {
+        Restraint::Demand if !is_automatic => return None,
+        Restraint::Demand => "it grows when more are needed",
+        Restraint::Latency => "more would only make calls slower",
+        Restraint::Refusals => "its target responds 429 or 503 to more",
+        Restraint::Failures => "calls fail, time out or lose their leases",
+        Restraint::Memory => "more instances would not fit into half of the memory",
+        Restraint::Maximum => "that is the most that this relay chooses",
+        Restraint::PluginSetting => {
+            "all are in use, so messages may wait. Raise limits.concurrency in its manifest, or leave that out and set relay.concurrency = \"auto\""
+        }
+        Restraint::RelaySetting => "the relay's slots are all in use, so messages may wait. Raise relay.concurrency",
+    };
+    Some(format!("{} at once: {why}.", counted(*limit as u64, "call")))
+}
+
+fn row(plugin: &PluginInfo, limit: Option<&PluginConcurrency>) -> Markup {
     html! {
         li {
             div {
                 b { (text(&plugin.name, 100)) } " "
                 span.tag.bad[matches!(plugin.state, "bad" | "parked")] { (plugin.state) } " "
                 span.hint { (text(&plugin.topics.join(", "), 1000)) " · can reach " (text(&reaches(plugin), 1000)) }
+                @if let Some(limit) = limit.and_then(concurrency) { p.hint { (limit) } }
                 @if let Some(canary) = &plugin.canary {
                     p.hint { "Canary " (version(&canary.digest)) ": " (calls(canary.calls, canary.faults)) }
                 }

@@ -90,6 +90,8 @@ fn of_database(snapshot: &Snapshot) -> Vec<String> {
     let mut problems = Vec::new();
     if !snapshot.answers() {
         problems.push("The database is unavailable or read-only. The numbers are from the last count.".into());
+    } else if snapshot.is_stale() {
+        problems.push("The counts are outdated, because counting fails or is slow. See the relay's log.".into());
     } else if snapshot.listening == Listening::Lost {
         problems.push(
             "Notifications do not reach this relay. It polls for new messages, which takes a little longer.".into(),

@@ -76,6 +76,7 @@ fn row(topic: &Topic, activity: &Activity, period: Period, back: &str) -> Markup
                 a.title href=(url(link("/messages", &[("topic", Some(&stats.topic))]))) { (text(&stats.topic, 200)) }
                 @if stats.paused { p.problem { "Paused: messages wait until you resume the topic." } }
                 @if topic.parked { p.problem { "Parked: its plugin keeps failing. New messages are still tried, and failed ones wait without using attempts." } }
+                @if topic.is_estimate { p.hint { "Counts above 100,000 are estimates." } }
                 @if topic.unrouted && stats.live() > 0 { p.problem { "Unrouted: no plugin of this relay handles this topic." } }
                 @for (count, state) in [(stats.blocked_keys, "blocked"), (stats.resting_keys, "paused")] {
                     @if count > 0 { p { a href=(url(page("/keys", "state", state))) { (counted(count, &format!("{state} key"))) } } }

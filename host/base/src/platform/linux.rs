@@ -58,3 +58,17 @@ pub fn user_id() -> Option<u32> {
 pub fn host_name() -> Option<String> {
     fs::read_to_string("/proc/sys/kernel/hostname").ok().map(|name| name.trim().into())
 }
+
+/// The memory that this process may use: the machine's, or its container's if that is less. Bytes.
+pub fn memory_bytes() -> Option<u64> {
+    let number = |file: String| fs::read_to_string(file).ok()?.trim().parse::<u64>().ok();
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let own = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or("/");
+    let limits =
+        std::path::Path::new(own).ancestors().map(|group| format!("/sys/fs/cgroup{}/memory.max", group.display()));
+    let limits = limits.chain(["/sys/fs/cgroup/memory/memory.limit_in_bytes".into()]).filter_map(number);
+    let machine = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let machine =
+        machine.strip_prefix("MemTotal:").and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
+    limits.chain(machine.map(|kibibytes| kibibytes << 10)).min()
+}

@@ -46,6 +46,10 @@ pub fn abstract_socket(_name: &str) -> io::Result<SocketAddr> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "only Linux has abstract sockets"))
 }
 
+pub fn memory_bytes() -> Option<u64> {
+    None
+}
+
 /// Is empty, so every folder counts as local.
 pub fn mounts() -> String {
     String::new()

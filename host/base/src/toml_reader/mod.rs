@@ -121,6 +121,11 @@ impl Reader {
         matches!(self.node.entries.get(key), Some(Entry { value: Value::Table(_), .. }))
     }
 
+    /// Whether the key is present and holds a string.
+    pub fn is_string(&self, key: &str) -> bool {
+        matches!(self.node.entries.get(key), Some(Entry { value: Value::Text(_), .. }))
+    }
+
     /// Whether the key is present.
     pub fn has(&self, key: &str) -> bool {
         self.node.entries.contains_key(key)

@@ -79,7 +79,8 @@ impl Past {
         self.last.as_deref().and_then(since).unwrap_or_default()
     }
 
-    pub(super) fn releases(&self) -> u32 {
+    /// Returns how often in a row the message was released without using an attempt.
+    pub fn releases(&self) -> u32 {
         self.last.as_ref().and_then(|last| last.wait).map_or(0, |wait| wait.releases)
     }
 }

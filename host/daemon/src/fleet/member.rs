@@ -166,7 +166,7 @@ impl Members {
 
         // A shard's messages have moved on with it.
         if !self.shutdown.is_cancelled() && !is_shard {
-            match self.shutdown.run_until_cancelled(store.stats()).await {
+            match self.shutdown.run_until_cancelled(store.bounded_stats()).await {
                 Some(Ok(topics)) => log_removal(&topics),
                 Some(Err(error)) => warn!("the outbox was removed, and its messages could not be counted: {error}"),
                 None => {}

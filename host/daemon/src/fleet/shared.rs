@@ -42,7 +42,7 @@ impl Shared {
             metrics: Arc::default(),
             servers: Servers::new(ServerOptions { connections_max, poll_interval }),
             databases: delivery.databases.clone(),
-            slots: Slots::new(config.relay.concurrency),
+            slots: Slots::new(crate::options::relay_options(config).calls_max()),
         })
     }
 
@@ -77,7 +77,7 @@ impl Shared {
         let store = self.servers.connect_as(&outbox.name, &self.options(outbox)?).await?;
         self.prepare(outbox).await?;
         self.databases.add(store.addresses.iter().copied());
-        Ok(OpenOutbox::new(store, self.handlers.clone(), self.config.relay.clone()))
+        Ok(OpenOutbox::new(store, self.handlers.clone(), crate::options::relay_options(&self.config)))
     }
 
     /// A role that may not migrate, or a table that stays locked, stops no outbox whose schema is new enough to deliver.

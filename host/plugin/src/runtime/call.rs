@@ -41,6 +41,8 @@ pub(crate) struct Report {
     pub(crate) contacts: Contacts,
     /// The call may have changed something outside the relay.
     pub(crate) had_effects: bool,
+    /// It has spent most of its time waiting for a core.
+    pub(crate) was_starved: bool,
     pub(crate) retry_after: Option<Duration>,
     /// The follow-ups of a success.
     pub(crate) published: Vec<Draft>,
@@ -275,6 +277,7 @@ pub(super) fn report(
         target: call.egress.target(),
         contacts: call.egress.take_contacts(),
         had_effects: seen.had_effects,
+        was_starved: bounds.cpu.waited() > allowed / 2,
         retry_after: call.egress.retry_after(),
         keys,
         cpu: bounds.cpu.spent(),

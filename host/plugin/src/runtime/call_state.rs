@@ -249,7 +249,10 @@ impl CallState {
             state.call.bounds.must_stop().or_else(|| state.buffers_too_much().then_some(Interrupt::Buffers));
         Ok(match state.call.interrupted {
             Some(_) => UpdateDeadline::Interrupt,
-            None => UpdateDeadline::Yield(1),
+            None => {
+                state.call.bounds.cpu.yields();
+                UpdateDeadline::Yield(1)
+            }
         })
     }
 }

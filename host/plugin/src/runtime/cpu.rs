@@ -32,6 +32,9 @@ pub(crate) struct CpuMeter {
 struct Slices {
     ended: Duration,
     running: Option<Slice>,
+    /// Since when the call waits for a core, and how long it has before.
+    yielded_at: Option<Instant>,
+    waited: Duration,
 }
 
 /// One poll of a call.
@@ -62,14 +65,27 @@ impl CpuMeter {
         self.spent() >= LONG
     }
 
+    /// Notes that the call makes way for others, although it could continue.
+    pub(crate) fn yields(&self) {
+        self.slices.lock().yielded_at = Some(Instant::now());
+    }
+
+    /// Returns how long the call has waited for a core after it had started.
+    pub(crate) fn waited(&self) -> Duration {
+        self.slices.lock().waited
+    }
+
     /// Charges the polls of `future` to this meter.
     pub(crate) fn measure<F: Future + Unpin>(&self, mut future: F) -> impl Future<Output = F::Output> + Unpin {
         poll_fn(move |cx| {
             let slice = Slice::begin();
-            self.slices.lock().running = Some(slice);
+            let mut slices = self.slices.lock();
+            let waited = slices.yielded_at.take().map_or(Duration::ZERO, |at| slice.began - at);
+            (slices.running, slices.waited) = (Some(slice), slices.waited + waited);
+            drop(slices);
             let polled = future.poll_unpin(cx);
             let mut slices = self.slices.lock();
-            *slices = Slices { ended: slices.ended + slice.spent(), running: None };
+            (slices.ended, slices.running) = (slices.ended + slice.spent(), None);
             polled
         })
     }

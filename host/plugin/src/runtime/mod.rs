@@ -28,7 +28,7 @@ pub(crate) mod ticker;
 pub(crate) mod verdict;
 
 pub(crate) use bindings::outboxd::plugin::messages;
-pub use engine::Pooling;
+pub use engine::{POOLED_CALLS_MAX, Pooling};
 pub(crate) use guest_code::GuestCode;
 pub(crate) use shared::Sandbox;
 pub use shared::SandboxOptions;

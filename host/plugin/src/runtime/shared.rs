@@ -1,7 +1,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use outboxd_brokers::Brokers;
+use outboxd_brokers::{Brokers, Protocol};
 use outboxd_core::connection::SeenAddresses;
 use outboxd_egress::secrets::Secrets;
 use outboxd_egress::{
@@ -127,6 +127,10 @@ impl Sandbox {
     /// thread.
     pub(crate) fn threads(&self) -> Handle {
         self.threads.begin_on()
+    }
+
+    pub(crate) fn is_mail_server(&self, broker: &str) -> bool {
+        self.brokers.get(broker).is_some_and(|broker| broker.options().protocol == Protocol::Smtp)
     }
 
     pub(crate) fn linker(&self, profile: Profile) -> &Linker<CallState> {

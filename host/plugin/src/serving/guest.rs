@@ -12,6 +12,7 @@ use super::called::Called;
 use super::collector::Collector;
 use super::version::Version;
 use crate::runtime::Sandbox;
+use crate::runtime::call::Report;
 
 /// A plugin version, with the sandbox that runs it.
 pub(crate) struct Guest {
@@ -53,6 +54,10 @@ impl Guest {
         let called = self.version.code.call(&self.sandbox, claim.clone(), call, None).await;
         let digest = Some(self.version.digest().clone());
         match called {
+            Ok(report) if is_relays_fault(&report, past) => {
+                let error = "the call reached its deadline while it waited for a CPU core".into();
+                Called::without_call(Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host })
+            }
             Ok(report) => {
                 self.version.usage.note(&claim.message.topic, report.cpu, report.memory);
                 self.version.code.compare_keys(claim, &report.keys, &report.verdict.outcome);
@@ -80,4 +85,11 @@ impl Guest {
             }
         }
     }
+}
+
+/// Too many calls at once must not use up a message's attempts. The refunds are limited, since it may never finish in time.
+fn is_relays_fault(report: &Report, past: &Past) -> bool {
+    const REFUNDS_MAX: u32 = 3;
+    let has_timed_out = matches!(report.verdict.outcome, Outcome::Fault { reason: Reason::Deadline, .. });
+    has_timed_out && report.was_starved && !report.had_effects && past.releases() < REFUNDS_MAX
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
-use outboxd_base::handler::{Handler, Handlers, Route};
+use outboxd_base::handler::{Handler, Handlers, Route, Scaling};
 use outboxd_base::schedule::Schedule;
 use outboxd_core::endpoint_rules::TEST_TOPIC;
 use outboxd_core::{Admission, BatchLimits, CopyTopic, Order, RetryPolicy, Subscription, TopicPattern};
@@ -274,6 +274,17 @@ impl Handlers for Registry {
 
     fn routing(&self) -> Vec<outboxd_core::Routing> {
         self.set.load().plugins.iter().map(|plugin| plugin.version.manifest.routing(&plugin.version.name)).collect()
+    }
+
+    /// An SMTP server has a fixed number of connections, for which further calls would only wait.
+    fn scaling(&self, name: &str) -> Option<Scaling> {
+        let set = self.set.load();
+        let version = &set.plugins.iter().find(|plugin| *plugin.version.name == *name)?.version;
+        let manifest = &version.manifest;
+        let sends_email = manifest.grants.brokers.keys().any(|broker| self.sandbox.is_mail_server(broker));
+        let is_fixed = manifest.concurrency.is_some() || manifest.batch.is_some() || sends_email;
+        (!is_fixed)
+            .then(|| Scaling { deadline: manifest.limits.deadline, instance_bytes: version.usage.recent_memory() })
     }
 
     /// A canary's schedules apply at once. Ticks may be its only messages, and too few to promote it in years.

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use metrics::{Histogram, counter, histogram};
@@ -13,6 +14,8 @@ use parking_lot::Mutex;
 pub(crate) struct Usage {
     plugin: Arc<str>,
     by_topic: Mutex<HashMap<String, OfTopic>>,
+    /// The memory of the largest recent instance. Bytes.
+    recent_memory: AtomicU64,
 }
 
 struct OfTopic {
@@ -22,12 +25,18 @@ struct OfTopic {
 
 impl Usage {
     pub(crate) fn new(plugin: Arc<str>) -> Usage {
-        Usage { plugin, by_topic: Mutex::default() }
+        Usage { plugin, by_topic: Mutex::default(), recent_memory: AtomicU64::new(0) }
+    }
+
+    pub(crate) fn recent_memory(&self) -> u64 {
+        self.recent_memory.load(Relaxed)
     }
 
     /// Records a call's CPU time, and its peak memory in bytes.
     pub(crate) fn note(&self, topic: &str, cpu: Duration, memory: usize) {
         let mut by_topic = self.by_topic.lock();
+        let before = self.recent_memory();
+        self.recent_memory.store((before - before / 256).max(memory as u64), Relaxed);
         let topic = if by_topic.len() < TOPIC_LABELS_MAX || by_topic.contains_key(topic) { topic } else { "other" };
         if !by_topic.contains_key(topic) {
             by_topic.insert(topic.to_string(), self.of(topic));

@@ -196,6 +196,7 @@ async fn run_worker(first: Leased, route: Route, mut worker: Worker<Leased>) {
         // Yield, because other plugins share these threads.
         tokio::task::yield_now().await;
         let route = next.attempts.current_route(&next, worker.plugin());
+        route.iter().for_each(|route| worker.follow(route.concurrency));
         was_called = deliver(next, route, &worker).await;
     }
 }

@@ -64,10 +64,15 @@ const AFTER_GRACE: Duration = Duration::from_secs(2);
 /// outboxes may use them, since the database may be frozen.
 const RESERVED_FOR: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 
+const CONCURRENCY_DEFAULT: usize = 64;
+
+/// The most calls of all plugins together with automatic concurrency.
+const AUTOMATIC_CALLS_MAX: usize = 1000;
+
 /// The settings of a [`Relay`].
 #[derive(Clone, Debug)]
 pub struct RelayOptions {
-    /// The maximum number of concurrent calls. Default 64.
+    /// The maximum number of concurrent calls, or [`RelayOptions::AUTOMATIC`]. Default 64.
     pub concurrency: usize,
     /// How often to poll, which bounds the delay after a missed notification. Default 1 s.
     pub poll_interval: Duration,
@@ -84,10 +89,39 @@ pub struct RelayOptions {
     pub places_per_call: usize,
 }
 
+impl RelayOptions {
+    /// The `concurrency` with which [`crate::concurrency::ObservedHandlers`] chooses each plugin's limit. It is a number, because
+    /// this struct is released and cannot change.
+    pub const AUTOMATIC: usize = 0;
+
+    pub fn is_automatic(&self) -> bool {
+        self.concurrency == Self::AUTOMATIC
+    }
+
+    /// Returns the maximum number of concurrent calls.
+    pub fn calls_max(&self) -> usize {
+        if self.is_automatic() { AUTOMATIC_CALLS_MAX } else { self.concurrency }
+    }
+
+    /// Returns the concurrency of a plugin that has none of its own, or the one that it starts with.
+    pub fn plugin_concurrency(&self) -> usize {
+        (self.fixed_calls() / 4).max(1)
+    }
+
+    /// The buffer bounds the duplicates after a crash, so an automatic slot adds only its own place.
+    fn buffer(&self) -> usize {
+        self.places_per_call * self.fixed_calls() + self.calls_max() - self.fixed_calls()
+    }
+
+    fn fixed_calls(&self) -> usize {
+        if self.is_automatic() { CONCURRENCY_DEFAULT } else { self.concurrency }
+    }
+}
+
 impl Default for RelayOptions {
     fn default() -> Self {
         RelayOptions {
-            concurrency: 64,
+            concurrency: CONCURRENCY_DEFAULT,
             poll_interval: Duration::from_secs(1),
             lease: Duration::from_secs(30),
             grace: Duration::from_secs(25),
@@ -183,7 +217,7 @@ impl Relay {
         draw_jitter: DrawJitter,
         options: RelayOptions,
     ) -> Self {
-        let slots = Slots::new(options.concurrency);
+        let slots = Slots::new(options.calls_max());
         let leases = Leases::new(store.clone(), options.lease);
         let new_routes = Arc::default();
         Relay { outbox: None, slots, store, handlers, leases, draw_jitter, options, new_routes, recheck: None }
@@ -309,7 +343,10 @@ impl Relay {
 
     async fn read_due(&self, scheduler: &mut Scheduler, attempts: &Attempts) -> Result<(), StoreError> {
         let requested_at = Instant::now();
-        let mut due = self.store.due_topics().await?;
+        let mut due = match self.store.retries().filter(|_| scheduler.may_end()) {
+            Some(store) => store.live_topics().await?.into_iter().collect(),
+            None => self.store.due_topics().await?,
+        };
         if due != Default::default() {
             attempts.recovery.iter().for_each(|recovery| recovery.saw_messages());
         }
@@ -373,8 +410,7 @@ impl Relay {
     }
 
     fn start(&self, until: Until) -> Work {
-        let permits = self.options.places_per_call * self.options.concurrency;
-        let (results, batcher) = Results::new(self.store.clone(), permits);
+        let (results, batcher) = Results::new(self.store.clone(), self.options.buffer());
         let (end, background) = (CancellationToken::new(), TaskTracker::new());
         background.spawn(batcher.run(self.options.lease, end.clone()).in_current_span());
         let stopping = CancellationToken::new();

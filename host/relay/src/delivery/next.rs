@@ -188,6 +188,11 @@ impl Scheduler {
         self.was_idle &= is_empty;
     }
 
+    /// Returns whether the loop exits if the next read finds nothing. That read must then miss nothing.
+    pub fn may_end(&self) -> bool {
+        self.until == Until::NothingIsDue && self.was_idle
+    }
+
     /// Records a failed statement.
     pub fn failed(&mut self) {
         (self.found_nothing, self.due_until) = (false, None);

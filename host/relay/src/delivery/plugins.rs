@@ -70,6 +70,8 @@ pub struct Worker<Message> {
     /// The outbox of its current message.
     outbox: OutboxId,
     is_retry: bool,
+    /// The plugin's concurrency, as this worker has last seen it.
+    concurrency: usize,
     has_ended: bool,
 }
 
@@ -124,7 +126,7 @@ impl<Message> Plugins<Message> {
             let (all, plugin) = (self.all.clone(), route.plugin.clone());
             return Added::StartWorker(
                 message,
-                Worker { all, plugin, outbox: self.outbox, is_retry, has_ended: false },
+                Worker { all, plugin, outbox: self.outbox, is_retry, concurrency: route.concurrency, has_ended: false },
             );
         }
         let is_watched = std::mem::replace(&mut share.is_watched, true);
@@ -376,6 +378,15 @@ impl<Message> Worker<Message> {
         let (outbox, Queued { is_retry, message, .. }) = next?;
         (self.outbox, self.is_retry) = (outbox, is_retry);
         Some(message)
+    }
+
+    /// Applies a change of the plugin's concurrency. No message is added while its queue is longer than that allows.
+    pub fn follow(&mut self, concurrency: usize) {
+        if std::mem::replace(&mut self.concurrency, concurrency) != concurrency
+            && let Some(plugin) = self.all.plugins.lock().get_mut(&self.plugin)
+        {
+            plugin.concurrency = concurrency.max(1);
+        }
     }
 
     pub fn plugin(&self) -> &Arc<str> {

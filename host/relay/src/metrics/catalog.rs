@@ -28,7 +28,8 @@ const GROUPS: &[(&str, &[Metric])] = &[
         Metric(Gauge, "outboxd_discovery_problem{entry,kind}",
             "1 while an entry of `[outboxes]` misses outboxes, by kind: failed, skipped-names or skipped-shards"),
         Metric(Gauge, "outboxd_messages{topic,state}",
-            "Messages in the outbox. The delivered count is an estimate in large tables"),
+            "Messages in the outbox. The delivered count is an estimate in large tables, and so is any other above 100,000"),
+        Metric(Gauge, "outboxd_counts_stale", "1 while the counts are more than two minutes old. Only without `[outboxes]`"),
         Metric(Gauge, "outboxd_oldest_due_seconds{topic}", "How long the oldest due message has waited"),
         Metric(Gauge, "outboxd_oldest_waiting_seconds{topic,cause}",
             "Age of the oldest unfinished message, by cause: failure (since its first recorded attempt) or key (held since it became due)"),
@@ -37,7 +38,7 @@ const GROUPS: &[(&str, &[Metric])] = &[
         Metric(Gauge, "outboxd_resting_keys{topic}", "Keys that are paused because their target failed or asked for it"),
         Metric(Gauge, "outboxd_schedule_stopped{schedule}",
             "Above 0 while this relay can't publish the schedule's ticks, in one outbox or more"),
-        Metric(Gauge, "outboxd_oldest_snapshot_seconds", "Age of the oldest open transaction, which blocks vacuum"),
+        Metric(Gauge, "outboxd_oldest_snapshot_seconds", "How long the oldest open transaction, standby or replication slot has blocked vacuum"),
     ]),
     ("Delivery", &[
         Metric(Counter, "outboxd_claimed_total{topic}", "Messages claimed for an attempt"),
@@ -57,6 +58,9 @@ const GROUPS: &[(&str, &[Metric])] = &[
     ]),
     ("Plugins", &[
         Metric(Gauge, "outboxd_plugin_info{plugin,digest}", "1 for each plugin version in use"),
+        Metric(Gauge, "outboxd_plugin_concurrency{plugin}", "How many calls the plugin may run at once on this relay"),
+        Metric(Gauge, "outboxd_plugin_concurrency_cause{plugin,cause}",
+            "1 for what keeps it from running more: demand, latency, refusals, failures, memory, maximum, plugin-setting or relay-setting"),
         Metric(Gauge, "outboxd_topics_parked{topic}",
             "1 while a topic's plugin keeps failing. New messages are still tried, and failed ones wait without using attempts"),
         Metric(Counter, "outboxd_plugin_reloads_total{plugin,result}",

@@ -22,6 +22,8 @@ const EVERY: Duration = Duration::from_secs(5);
 /// The database counts as unavailable if it has not responded for this long.
 const FRESH: Duration = Duration::from_secs(30);
 
+const STALE: Duration = Duration::from_secs(120);
+
 /// The latest figures from the database. They are cached so that health checks and metrics work during an outage.
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
@@ -55,6 +57,14 @@ impl Snapshot {
         self.is_recent() || (self.is_watched && self.answered_at.is_some())
     }
 
+    /// Returns whether the counts are too old to trust. Those of an idle outbox stay valid, since it is not polled either.
+    pub fn is_stale(&self) -> bool {
+        let is_old = |counted_at| self.answered_at.unwrap_or_else(Instant::now) > counted_at + STALE;
+        let may_be_counting =
+            self.is_watched && self.answered_at.is_some_and(|at| at.elapsed() < Duration::from_secs(1));
+        self.counted_at.is_some_and(is_old) && !may_be_counting
+    }
+
     pub(super) fn is_recent(&self) -> bool {
         self.answered_at.is_some_and(|at| at.elapsed() < FRESH)
     }
@@ -72,8 +82,8 @@ pub async fn watch_until(
     count_until(store, outbox, handlers, latest, Arc::default(), gauges, cadence).await;
 }
 
-/// Polls the topics' counts and waits until `cadence` ends. Slow counts run less often, so that counting takes at most
-/// 5% of the time.
+/// Polls the topics' counts and waits until `cadence` ends. Slow counts run less often, so that counting takes 1% of
+/// the time, or up to 5% to finish once a minute.
 pub async fn count_until(
     store: Arc<dyn OutboxAdmin>,
     outbox: Arc<dyn OutboxStore>,
@@ -91,6 +101,7 @@ pub async fn count_until(
         waits,
         gauges,
         is_watched: cadence.skips_passes(),
+        holder: None,
         exported: HashSet::new(),
         unrouted: HashSet::new(),
         outage: Outage::new("counting the messages"),
@@ -103,7 +114,10 @@ pub async fn count_until(
         let started = Instant::now();
         let is_done = answers && count_at <= started && counting.count(started).await == Count::Current;
         if is_done {
-            count_at = Instant::now() + 20 * started.elapsed();
+            let took = started.elapsed();
+            count_at = Instant::now() + (100 * took).min(Duration::from_secs(60)).max(20 * took);
+        } else if answers && count_at > started {
+            counting.read_lag().await;
         }
         if !cadence.next(EVERY, is_done).await {
             return;
@@ -119,6 +133,8 @@ struct Counting {
     waits: Arc<LatestWaits>,
     gauges: Gauges,
     is_watched: bool,
+    /// A holder of a snapshot whose age is unknown, and when it was first seen.
+    holder: Option<(String, Instant)>,
     /// Topics that have gauges.
     exported: HashSet<String>,
     /// Unrouted topics that have been logged.
@@ -137,16 +153,22 @@ enum Count {
 impl Counting {
     /// Reads the database's state and returns whether it is reachable. It uses a ping, because counting a large table
     /// can be slow or time out.
-    async fn poll(&self) -> bool {
+    async fn poll(&mut self) -> bool {
         let answered_at = self.store.ping().await.ok().map(|()| Instant::now());
         let listening = self.store.listening();
         // On an error, clear the transaction, since it may have ended.
-        let holder = match answered_at {
+        let mut holder = match answered_at {
             Some(_) => self.store.oldest_snapshot().await.ok().flatten(),
             None => None,
         };
+        self.holder = holder.as_mut().filter(|holder| holder.age_s.is_none()).map(|holder| {
+            let since = self.holder.as_ref().filter(|(before, _)| *before == holder.holder).map(|(_, since)| *since);
+            holder.age_s = since.map(|since| since.elapsed().as_secs_f64());
+            (holder.holder.clone(), since.unwrap_or_else(Instant::now))
+        });
         if self.gauges == Gauges::Own {
             export_database(listening, holder.as_ref());
+            gauge!("outboxd_counts_stale").set(u8::from(self.latest.load().is_stale()));
         }
         let is_watched = self.is_watched;
         self.latest.rcu(|last| Snapshot {
@@ -160,7 +182,7 @@ impl Counting {
     }
 
     async fn count(&mut self, started: Instant) -> Count {
-        match self.store.stats().await {
+        match self.store.bounded_stats().await {
             Ok(topics) => {
                 self.outage.over();
                 if self.gauges == Gauges::Own {
@@ -171,16 +193,20 @@ impl Counting {
                 self.read_waits(&topics).await;
                 count
             }
-            // Counting millions of rows can time out. The lag comes from an index, so it is still available.
             Err(error) => {
                 self.outage.note(&error);
-                match (self.outbox.due_topics().await, self.gauges) {
-                    (Ok(due), Gauges::Own) => export_lag(&due.topics, &mut self.exported),
-                    (Ok(due), Gauges::Fleet) => drop(self.latest.rcu(|last| with_lag(last, &due.topics))),
-                    (Err(_), _) => {}
-                }
+                self.read_lag().await;
                 Count::Current
             }
+        }
+    }
+
+    /// The lag comes from an index, so it stays current while counting is slow or fails.
+    async fn read_lag(&mut self) {
+        let Ok(due) = self.outbox.due_topics().await else { return };
+        self.latest.rcu(|last| with_lag(last, &due.topics));
+        if self.gauges == Gauges::Own {
+            export_lag(&self.latest.load().topics, &mut self.exported);
         }
     }
 
@@ -248,18 +274,18 @@ fn with_lag(last: &Snapshot, due: &[DueTopic]) -> Snapshot {
     let mut topics = last.topics.clone();
     let uncounted = due.iter().filter(|due| last.topics.iter().all(|stats| stats.topic != due.topic));
     topics.extend(uncounted.map(|due| TopicStats { topic: due.topic.clone(), ..TopicStats::default() }));
-    for stats in &mut topics {
+    for stats in topics.iter_mut().filter(|stats| !stats.paused) {
         stats.oldest_due_ms =
             due.iter().find(|due| due.topic == stats.topic).map(|due| due.oldest_due.as_millis() as u64);
     }
     Snapshot { topics, ..last.clone() }
 }
 
-fn export_lag(due: &[DueTopic], exported: &mut HashSet<String>) {
-    add(due.iter().map(|topic| &*topic.topic), exported);
+fn export_lag(topics: &[TopicStats], exported: &mut HashSet<String>) {
+    add(topics.iter().map(|stats| &*stats.topic), exported);
     for name in exported.iter() {
-        let oldest = due.iter().find(|topic| *topic.topic == **name).map_or(Duration::ZERO, |topic| topic.oldest_due);
-        gauge!("outboxd_oldest_due_seconds", "topic" => name.clone()).set(oldest.as_secs_f64());
+        let oldest_ms = topics.iter().find(|stats| stats.topic == *name).and_then(|stats| stats.oldest_due_ms);
+        gauge!("outboxd_oldest_due_seconds", "topic" => name.clone()).set(oldest_ms.unwrap_or(0) as f64 / 1000.0);
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use metrics::{Histogram, histogram};
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route};
+use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, PluginConcurrency, Route};
 use outboxd_base::schedule::Schedule;
 use outboxd_core::Claim;
 use outboxd_core::failure::{Contacts, Past};
@@ -52,6 +52,10 @@ impl Handlers for MeteredHandlers {
 
     fn routing(&self) -> Vec<outboxd_core::Routing> {
         self.inner.routing()
+    }
+
+    fn concurrency(&self) -> Vec<PluginConcurrency> {
+        self.inner.concurrency()
     }
 }
 

@@ -18,7 +18,7 @@ use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig as _, WithHttp
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route};
+use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, PluginConcurrency, Route};
 use outboxd_base::schedule::Schedule;
 use outboxd_core::failure::{Contacts, Past};
 use outboxd_core::{Claim, Outcome};
@@ -99,6 +99,10 @@ impl Handlers for TracedHandlers {
 
     fn routing(&self) -> Vec<outboxd_core::Routing> {
         self.inner.routing()
+    }
+
+    fn concurrency(&self) -> Vec<PluginConcurrency> {
+        self.inner.concurrency()
     }
 }
 

@@ -45,7 +45,7 @@ async fn follow_ups(options: StoreOptions, key: Option<&str>) -> Option<Finding>
 /// Reports messages that need an operator. Returns `None` if they cannot be counted.
 async fn messages(options: StoreOptions, folder: &Folder, retention: Option<Duration>) -> Option<Vec<Finding>> {
     let store = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await.ok()?;
-    let topics = store.admin.stats().await.ok()?;
+    let topics = store.admin.bounded_stats().await.ok()?;
     let waiting = waiting(&topics, |topic| folder.routes(topic));
     let retention = retention::examine(&*store.admin, retention).await;
     let orphans = folder.orphans(&*store.admin, &topics).await;

@@ -42,6 +42,16 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
     /// messages, not with the delivered ones.
     async fn stats(&self) -> Result<Vec<TopicStats>, StoreError>;
 
+    /// Like [`OutboxAdmin::stats`], but a topic's cost is bounded. See [`TopicStats::is_estimate`].
+    async fn bounded_stats(&self) -> Result<Vec<TopicStats>, StoreError> {
+        self.stats().await
+    }
+
+    /// Returns whether an index finds delivered messages by key. [`crate::index_keys`] adds it.
+    async fn finds_keys(&self) -> Result<bool, StoreError> {
+        Ok(true)
+    }
+
     /// Lists the topics with messages that have failed or are held, in no order. It costs less than
     /// [`OutboxAdmin::stats`].
     async fn waits(&self) -> Result<Vec<crate::TopicWaits>, StoreError> {
@@ -163,7 +173,7 @@ from_row! {
     pub struct SnapshotHolder {
         /// The pid of a session, or the name of a prepared transaction or a replication slot.
         pub holder: String,
-        /// The age of the snapshot, or nothing if it cannot be known: slots have none, and the role may not see it.
+        /// The age of the snapshot, or nothing if it cannot be known. That of a slot or a standby is a lower bound.
         /// Seconds.
         pub age_s: Option<f64>,
         /// The query that the holder runs, or ran last.
@@ -399,6 +409,11 @@ pub struct SpacedTopic {
     pub wait: Duration,
 }
 
+/// The most messages of one topic and state that are always counted exactly.
+const EXACT_COUNT_MAX: u64 = 100_000;
+/// The most that a bounded count reads from one range of an index, which also has those in flight.
+pub(crate) const COUNTED_ROWS_MAX: i64 = 110_000;
+
 /// The numbers of one topic.
 #[derive(Clone, Debug, Default, Serialize, utoipa::ToSchema)]
 pub struct TopicStats {
@@ -431,6 +446,11 @@ impl TopicStats {
     /// The number of messages that are not finished.
     pub fn live(&self) -> u64 {
         self.pending + self.processing + self.held
+    }
+
+    /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the undelivered messages of this topic.
+    pub fn is_estimate(&self) -> bool {
+        (self.pending + self.processing).max(self.held).max(self.dead) > EXACT_COUNT_MAX
     }
 
     /// The number of dead letters that wait for an operator.

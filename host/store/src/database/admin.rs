@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use outboxd_core::MessageId;
 
 use super::{Database, Reader, query};
+use crate::admin::COUNTED_ROWS_MAX;
 use crate::admin::PAYLOAD_SHOWN_BYTES_MAX;
 use crate::admin::purge::past_refused;
 use crate::row::{DetailRow, SpacedRow};
@@ -32,11 +33,19 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn stats(&self) -> Result<Vec<TopicStats>, StoreError> {
-        self.stats_rows().await.map(converted)
+        self.stats_rows(None).await.map(converted)
+    }
+
+    async fn bounded_stats(&self) -> Result<Vec<TopicStats>, StoreError> {
+        self.stats_rows(Some(COUNTED_ROWS_MAX)).await.map(converted)
+    }
+
+    async fn finds_keys(&self) -> Result<bool, StoreError> {
+        Ok(self.rows(query!(self.sql().has_key_index)).await?.iter().any(|(count,): &(i64,)| *count > 0))
     }
 
     async fn waits(&self) -> Result<Vec<TopicWaits>, StoreError> {
-        self.rows(query!(self.sql().waits)).await.map(TopicWaits::from_rows)
+        self.rows(self.waits_query(COUNTED_ROWS_MAX).await?).await.map(TopicWaits::from_rows)
     }
 
     async fn key_wait(&self, topic: &str, key: &str) -> Result<KeyWait, StoreError> {

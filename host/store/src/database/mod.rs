@@ -142,8 +142,13 @@ pub(crate) trait Database: Send + Sync {
         limit: u32,
     ) -> Result<Vec<SummaryRow>, StoreError>;
 
-    async fn stats_rows(&self) -> Result<Vec<StatsRow>, StoreError> {
-        self.rows(query!(self.sql().stats)).await
+    /// Reads at most `rows_max` messages from each range of an index, and estimates the rest.
+    async fn stats_rows(&self, rows_max: Option<i64>) -> Result<Vec<StatsRow>, StoreError> {
+        self.rows(query!(self.sql().stats, rows_max)).await
+    }
+
+    async fn waits_query(&self, rows_max: i64) -> Result<Query, StoreError> {
+        Ok(query!(self.sql().waits, rows_max))
     }
 
     async fn key_rows(&self, keys: Query) -> Result<Vec<KeyRow>, StoreError> {

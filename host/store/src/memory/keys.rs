@@ -108,9 +108,9 @@ impl Table {
         let messages = messages.iter().map(|(_, id)| (id, &self.rows[id])).filter(is_relevant).map(message).collect();
         let Some(arranged) = mode.arrange(&stored.with(order, now, messages), &retries, pick) else { return false };
         for id in &arranged.given {
-            self.rows
-                .entry(*id)
-                .and_modify(|row| row.state = if row.state == State::Held { State::Pending } else { row.state });
+            if let Some(row) = self.rows.get_mut(id).filter(|row| row.state == State::Held) {
+                (row.state, row.available_at) = (State::Pending, row.available_at.max(now));
+            }
         }
         for id in &arranged.held {
             self.rows.entry(*id).and_modify(Row::hold);

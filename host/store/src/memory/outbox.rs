@@ -1,10 +1,10 @@
 //! Implements [`OutboxStore`] and [`OutboxRetries`] for the memory store.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outboxd_core::due_bounds::Starts;
 use outboxd_core::failure::{Past, Pick, Position, Sleeper};
 use outboxd_core::{
     Attempt, Checkpoint, Claim, HISTORY_ENTRIES_MAX, Held, LAPSED_ERROR, Lane, LeaseStatus, Message, MessageId, Order,
@@ -13,9 +13,10 @@ use outboxd_core::{
 
 use super::{MemoryStore, Row, is_live};
 use crate::change::Change;
-use crate::claiming::{Claims, Taken, by_kind, claim};
+use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
 use crate::effects::Effects;
 use crate::key_updates::KeyUpdate;
+use crate::lookahead::Edge;
 use crate::retries::{past, sleeper};
 use crate::row::milliseconds;
 use crate::turns::{ArrangeMode, end_turns, ended};
@@ -162,7 +163,7 @@ impl OutboxRetries for MemoryStore {
 
 #[async_trait]
 impl Claims for MemoryStore {
-    async fn take(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Vec<Taken>, StoreError> {
+    async fn take(&self, lanes: &[Lane], terms: ClaimTerms, _: &Starts) -> Result<Vec<Taken>, StoreError> {
         let mut table = self.table();
         let now = table.now();
         let (ClaimTerms { lease, lapses_max, .. }, mut claims) = (terms, Vec::new());
@@ -201,12 +202,17 @@ impl Claims for MemoryStore {
         Ok(claims)
     }
 
-    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick) -> Result<u64, StoreError> {
+    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, _: &Starts) -> Result<u64, StoreError> {
         Ok(self.table().arrange(&by_kind(lanes).1, mode, pick))
     }
 
-    fn unarranged(&self) -> &AtomicU32 {
-        &self.unarranged
+    /// Its window has every due message.
+    async fn window_start(&self, _: &str, _: Position, _: Edge) -> Result<Option<Position>, StoreError> {
+        Ok(None)
+    }
+
+    fn state(&self) -> &ClaimState {
+        &self.claim_state
     }
 }
 

@@ -9,7 +9,6 @@ use uuid::Uuid;
 use super::MySql;
 use super::literal::{Literal, Sql, fill, list};
 use super::privileges::{self, PRIVILEGE_LACKING};
-use super::sample::{COUNTED_MAX, sample};
 use super::session::answer;
 use super::turns::{FirstWaiting, Locked, hex, unhex, update_keys};
 use crate::admin::purge::Undeletable;
@@ -85,12 +84,13 @@ impl Database for MySql {
         self.people.rows(fill!(self.sql.list, fill!(index), phases, state, topic, reason, after, limit)).await
     }
 
-    async fn stats_rows(&self) -> Result<Vec<StatsRow>, StoreError> {
-        let (sampled, step) = match self.people.rows(fill!(self.sql.span, COUNTED_MAX)).await?[..] {
-            [(COUNTED_MAX, first, last)] => sample(first, last),
-            _ => (fill!("false"), 1),
-        };
-        self.people.rows(fill!(self.sql.stats, COUNTED_MAX, sampled, step)).await
+    async fn stats_rows(&self, rows_max: Option<i64>) -> Result<Vec<StatsRow>, StoreError> {
+        self.count(rows_max).await
+    }
+
+    async fn waits_query(&self, rows_max: i64) -> Result<Query, StoreError> {
+        let sql = fill!(self.sql.waits, self.undelivered(Some(rows_max)).await?.0).to_string().into();
+        Ok(Query { sql, parameters: Vec::new() })
     }
 
     async fn key_rows(&self, keys: Query) -> Result<Vec<KeyRow>, StoreError> {
@@ -209,9 +209,11 @@ impl Database for MySql {
         let (states, reasons) = (list(search.state_words()), list(search.reason_words()));
         let moment = |ms: i64| fill!("(timestamp '1970-01-01 00:00:00' + interval ?1 * 1000 microsecond)", ms);
         let (since, until) = (moment(time_ms.start), moment(time_ms.end));
+        let narrow = fill!(self.sql.scope, states, *time_ms == Search::ALWAYS, since, until);
         let (index, scope) = match search.is_wide() {
+            _ if search.is_for_delivered_keys() => ("waiting", fill!("s.`key` in (?1) and (?2)", list(keys), narrow)),
             true => ("primary", fill!("true")),
-            false => ("ended", fill!(self.sql.scope, states, *time_ms == Search::ALWAYS, since, until)),
+            false => ("ended", narrow),
         };
         let (topics, keys, headers) = (list(topics), list(keys), search.headers_json());
         let contains = search.needle().map_or(fill!("true"), |needle| {

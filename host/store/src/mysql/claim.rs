@@ -1,32 +1,32 @@
 //! Claims in two round trips: one locks and reads due messages, the other leases them and commits.
 
-use std::sync::atomic::AtomicU32;
-
 use async_trait::async_trait;
-use outboxd_core::Lane;
-use outboxd_core::failure::Pick;
+use outboxd_core::due_bounds::Starts;
+use outboxd_core::failure::{Pick, Position};
+use outboxd_core::{Lane, MessageId};
 use tracing::warn;
 use uuid::Uuid;
 
 use super::MySql;
 use super::literal::{fill, list};
 use super::session::{Session, answer};
-use super::turns::{arrange_lanes, due, has_turn};
-use crate::claiming::{Claims, Taken, by_kind};
+use super::turns::{arrange_lanes, due, has_turn, start};
+use crate::claiming::{ClaimState, Claims, Taken, by_kind};
 use crate::error::mysql_error;
+use crate::lookahead::Edge;
 use crate::row::{ClaimRow, milliseconds, of_lanes};
 use crate::turns::{ArrangeMode, window};
 use crate::{ClaimTerms, StoreError};
 
 #[async_trait]
 impl Claims for MySql {
-    async fn take(&self, lanes: &[Lane], claim: ClaimTerms) -> Result<Vec<Taken>, StoreError> {
+    async fn take(&self, lanes: &[Lane], claim: ClaimTerms, starts: &Starts) -> Result<Vec<Taken>, StoreError> {
         let terms = Terms { lease_id: Uuid::new_v4(), claim, payload_max: self.payload_max };
-        let (asked, silence_max) = (lanes.to_vec(), claim.lease.min(self.silence_max));
+        let (asked, starts, silence_max) = (lanes.to_vec(), starts.clone(), claim.lease.min(self.silence_max));
         let claims = self.claims.run(move |session| {
             Box::pin(async move {
                 session.begin(silence_max);
-                let claims = terms.lock(session, &asked).await?;
+                let claims = terms.lock(session, &asked, &starts).await?;
                 terms.lease(session, &claims);
                 session.commit();
                 match refusal(session).await? {
@@ -38,16 +38,23 @@ impl Claims for MySql {
         Ok(of_lanes(claims.await?, lanes, self.payload_max))
     }
 
-    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick) -> Result<u64, StoreError> {
-        let lanes = lanes.to_vec();
-        let arranged = self
-            .claims
-            .transact(move |session| Box::pin(async move { arrange_lanes(session, &lanes, mode, pick).await }));
+    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
+        let (lanes, starts) = (lanes.to_vec(), starts.clone());
+        let arranged = self.claims.transact(move |session| {
+            Box::pin(async move { arrange_lanes(session, &lanes, mode, pick, &starts).await })
+        });
         self.refusals.ignore_refusal(arranged.await)
     }
 
-    fn unarranged(&self) -> &AtomicU32 {
-        &self.unarranged
+    async fn window_start(&self, topic: &str, start: Position, edge: Edge) -> Result<Option<Position>, StoreError> {
+        let ((direction, offset), start) = (edge.order(), self::start(&self.sql, start));
+        let mut found: Vec<(i64, Uuid)> =
+            self.claims.rows(fill!(self.sql.window_start, topic, start, offset, fill!(direction))).await?;
+        Ok(found.pop().map(|(due_us, id)| Position { due_us, id: MessageId(id) }))
+    }
+
+    fn state(&self) -> &ClaimState {
+        &self.claim_state
     }
 }
 
@@ -61,13 +68,13 @@ struct Terms {
 
 impl Terms {
     /// Locks the messages that may start.
-    async fn lock(self, session: &mut Session<'_>, lanes: &[Lane]) -> sqlx::Result<Vec<Taken>> {
+    async fn lock(self, session: &mut Session<'_>, lanes: &[Lane], starts: &Starts) -> sqlx::Result<Vec<Taken>> {
         let (sql, (plain, by_key)) = (session.sql, by_kind(lanes));
         let columns = fill!(sql.claimed, self.lease_id, self.payload_max);
         let ClaimTerms { lapses_max, pick, .. } = self.claim;
         let mut rows: Vec<ClaimRow> = Vec::new();
         for lane in &by_key {
-            let due = due(session, lane, window(&by_key, ArrangeMode::Idle), lapses_max, pick).await?;
+            let due = due(session, lane, window(&by_key, ArrangeMode::Idle), lapses_max, pick, starts).await?;
             let ids: Vec<Uuid> = due.iter().filter(|one| one.has_turn).map(|one| one.id).collect();
             // Another relay may be claiming the first ones.
             let (mut rest, full) = (&ids[..], rows.len() + lane.slots as usize);
@@ -79,7 +86,8 @@ impl Terms {
             }
         }
         for lane in plain {
-            session.queue(fill!(sql.claim, columns, lane.topic, lane.slots, lapses_max, self.claim.only_first()));
+            let (only_first, start) = (self.claim.only_first(), start(sql, starts.of(&lane.topic)));
+            session.queue(fill!(sql.claim, columns, lane.topic, lane.slots, lapses_max, only_first, start));
         }
         rows.extend(session.send().await?);
         rows.into_iter().map(|row| row.read().map_err(sqlx::Error::decode)).collect()

@@ -1,7 +1,6 @@
 //! The groups of connections to MySQL or MariaDB.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
 use std::time::{Duration, Instant};
 
 use sqlx::mysql::MySqlConnection;
@@ -12,6 +11,7 @@ use super::literal::{Sql, fill};
 use super::session::{Readable, SILENCE_S_MAX, Session, answer, whole_seconds};
 use super::wake::Probe;
 use crate::admin::purge::Undeletable;
+use crate::claiming::ClaimState;
 use crate::connections::{Connections, Opener, SETTLE_LOCK_TIMEOUT, Work};
 use crate::effects::BinaryGate;
 use crate::error::mysql_error;
@@ -48,7 +48,7 @@ pub(crate) struct MySql {
     pub(super) member: Option<Arc<Member>>,
     pub(super) refusals: Refusals,
     pub(super) left: Undeletable,
-    pub(super) unarranged: AtomicU32,
+    pub(super) claim_state: ClaimState,
     pub(super) binary_gate: BinaryGate,
 }
 
@@ -88,7 +88,7 @@ impl MySql {
             member,
             refusals: Refusals::default(),
             left: Undeletable::default(),
-            unarranged: AtomicU32::new(0),
+            claim_state: Default::default(),
             binary_gate: BinaryGate::default(),
         }
     }

@@ -7,6 +7,7 @@
 mod admin;
 mod claim;
 mod connect;
+mod counts;
 mod doctor;
 mod driver;
 mod effects;
@@ -31,11 +32,11 @@ pub(crate) use repair::repair;
 pub(crate) use shared::Shared;
 
 crate::statement::statements! {
-    session require_writable due_topics latest claimed claim lease set_aside held renew settle_moment settle settle_delete
+    session require_writable due_topics due_topic start window_start latest claimed claim lease set_aside held renew settle_moment settle settle_delete
     has_turn due claim_by_key free_keys add_keys lock_keys first_waiting read_messages read_held
     lock let_go hold write_turns forget_keys
     depth unorder unorder_keys
-    span choose discard finished purge oldest_snapshot
+    span phases undelivered choose discard finished purge oldest_snapshot
     free_dedup_keys publish_copy publish_draft save saved may_insert
     scan scope matches contains add_tallies
     old_replacements

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outboxd_core::due_bounds::Poll;
 use outboxd_core::failure::{Past, Position, Sleeper};
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
 use uuid::Uuid;
@@ -13,12 +14,13 @@ use super::MySql;
 use super::effects::publish;
 use super::literal::{Sql, fill, list};
 use super::privileges;
-use super::turns::{Locked, hex, update_keys};
+use super::turns::{Locked, hex, start, update_keys};
 use crate::change::{Change, DELETED};
 use crate::claiming::claim;
 use crate::effects::{Effects, lease_status, saved};
 use crate::invalid_topics::{self, without_invalid};
 use crate::key_updates::KeyUpdate;
+use crate::polling;
 use crate::retries::sleepers;
 use crate::row::{fence, milliseconds};
 use crate::turns::{end_turns, ended};
@@ -30,7 +32,8 @@ const ENTRIES_MAX: usize = 100;
 #[async_trait]
 impl OutboxStore for MySql {
     async fn due_topics(&self) -> Result<Due, StoreError> {
-        Ok(self.live_topics().await?.into_iter().collect())
+        let poll = polling::plan(&self.claim_state.bounds);
+        Ok(polling::due(&poll, self.poll(&poll).await?))
     }
 
     async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
@@ -98,11 +101,7 @@ impl OutboxStore for MySql {
 #[async_trait]
 impl OutboxRetries for MySql {
     async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
-        // An idle relay only reads, so nothing else would make it leave a primary that was demoted.
-        let due = fill!("?1; ?2", fill!(self.sql.require_writable), fill!(self.sql.due_topics));
-        let dead_letter =
-            |topic: Vec<u8>| self.claims.change(fill!(self.sql.invalid_topic, topic, invalid_topics::ERROR));
-        Ok(without_invalid(self.claims.rows(due).await?, &self.refusals, dead_letter).await)
+        self.poll(&Poll::sweep()).await
     }
 
     async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
@@ -165,6 +164,23 @@ struct Writes {
 }
 
 impl MySql {
+    async fn poll(&self, poll: &Poll) -> Result<Vec<(i64, String)>, StoreError> {
+        let add = |parts: Sql, (topic, position)| {
+            fill!("?1 ?2", parts, fill!(self.sql.due_topic, topic, start(&self.sql, position)))
+        };
+        let bounded = poll.starts.0.iter().map(|(topic, position)| (topic, *position)).fold(fill!(""), add);
+        // An idle relay only reads, so nothing else would make it leave a primary that was demoted.
+        let due = fill!(
+            "?1; ?2",
+            fill!(self.sql.require_writable),
+            fill!(self.sql.due_topics, list(poll.starts.0.keys()), bounded)
+        );
+        let topics = polling::run(&self.claim_state.bounds, poll, self.claims.rows(due)).await?;
+        let dead_letter =
+            |topic: Vec<u8>| self.claims.change(fill!(self.sql.invalid_topic, topic, invalid_topics::ERROR));
+        Ok(without_invalid(topics, &self.refusals, dead_letter).await)
+    }
+
     async fn change(
         &self,
         settlements: &[Settlement],

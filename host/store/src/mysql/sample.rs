@@ -1,4 +1,4 @@
-//! Estimates the delivered messages of a large table from runs of places.
+//! Estimates the messages of a large table from runs of places.
 
 use super::literal::{Sql, fill};
 

@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use outboxd_core::failure::Pick;
+use outboxd_core::due_bounds::Starts;
+use outboxd_core::failure::{Pick, Position};
 use outboxd_core::{Held, KEY_FAILURES_MAX, Lane, LeaseId, MessageId, Order};
 use serde_json::json;
 use uuid::Uuid;
@@ -15,7 +16,9 @@ use super::literal::{Sql, fill, list};
 use super::session::Session;
 use crate::from_row::from_row;
 use crate::key_updates::{KeyUpdate, StoredKey};
-use crate::turns::{ArrangeMode, KeyChange, KeyRow, arrange, keys_max, lacking_first_attempts, per_key_max, window};
+use crate::turns::{
+    ArrangeMode, KeyChange, KeyRow, LOCKED_KEY, arrange, keys_max, lacking_first_attempts, per_key_max, window,
+};
 
 /// The most free keys of a topic that are read at once, so that the statements fit into a packet.
 const FREE_KEYS_MAX: i64 = 1000;
@@ -87,12 +90,18 @@ pub(super) async fn due(
     window: i64,
     lapses_max: u32,
     pick: Pick,
+    starts: &Starts,
 ) -> sqlx::Result<Vec<DueMessage>> {
     if window == 0 {
         return Ok(Vec::new());
     }
     let (has_turn, only_first) = (has_turn(session.sql, lane), pick == Pick::FirstAttempts);
-    session.rows(fill!(session.sql.due, lane.topic, window, lapses_max, has_turn, only_first)).await
+    let start = start(session.sql, starts.of(&lane.topic));
+    session.rows(fill!(session.sql.due, lane.topic, window, lapses_max, has_turn, only_first, start)).await
+}
+
+pub(super) fn start(sql: &Statements, position: Position) -> Sql {
+    if position.due_us > 0 { fill!(sql.start, position.due_us, position.id.0) } else { fill!("true") }
 }
 
 pub(super) fn has_turn(sql: &Statements, lane: &Lane) -> Sql {
@@ -105,11 +114,12 @@ pub(super) async fn arrange_lanes(
     lanes: &[Lane],
     mode: ArrangeMode,
     pick: Pick,
+    starts: &Starts,
 ) -> sqlx::Result<u64> {
     let (sql, mut changed) = (session.sql, 0);
     for lane in lanes {
         let (mut asked, mut new) = (Asked::default(), BTreeSet::new());
-        for message in due(session, lane, window(lanes, mode), u32::MAX, pick).await? {
+        for message in due(session, lane, window(lanes, mode), u32::MAX, pick, starts).await? {
             let Some(key) = message.key.filter(|_| mode == ArrangeMode::Idle || message.is_free) else { continue };
             if message.is_new {
                 new.insert(key.clone());
@@ -187,7 +197,7 @@ async fn arrange_keys(
         let ours: HashSet<String> = session.column(lock).await?.into_iter().map(hex).collect();
         changes.retain(|change| change.yielded.as_ref().is_none_or(|id| ours.contains(id)));
     }
-    let changed = write_messages(session, &mut changes).await?;
+    let changed = write_messages(session, &keys, &mut changes).await?;
     write_keys(session, topic, &keys, changes);
     Ok(changed)
 }
@@ -215,8 +225,8 @@ async fn read_messages(
 }
 
 /// Makes the messages that get a slot pending, and holds the others. If one that should get a slot is locked, its key
-/// gets no head and is arranged again later. Returns how many keys had no locked message.
-async fn write_messages(session: &mut Session<'_>, changes: &mut [KeyChange]) -> sqlx::Result<u64> {
+/// gets no head and is arranged again later. Returns how many keys had no locked message, or were paused for one.
+async fn write_messages(session: &mut Session<'_>, keys: &[LockedKey], changes: &mut [KeyChange]) -> sqlx::Result<u64> {
     let sql = session.sql;
     let ids: Vec<Uuid> =
         changes.iter().flat_map(|one| one.given.iter().chain(&one.held)).filter_map(|id| unhex(id)).collect();
@@ -231,7 +241,8 @@ async fn write_messages(session: &mut Session<'_>, changes: &mut [KeyChange]) ->
             change.key.head = None;
             change.key.turns.retain(|id| ours.contains(id) || !change.given.contains(id));
         }
-        complete += u64::from(change.given.iter().chain(&change.held).all(|id| ours.contains(id)));
+        let is_paused = change.place.parse().is_ok_and(|place: usize| keys[place].pause_if_locked(change, &ours));
+        complete += u64::from(is_paused || change.given.iter().chain(&change.held).all(|id| ours.contains(id)));
         given.extend(change.given.iter().filter(|id| ours.contains(*id)).map(|id| unhex(id)));
         held.extend(change.held.iter().filter(|id| ours.contains(*id)).map(|id| unhex(id)));
     }
@@ -275,6 +286,17 @@ impl LockedKey {
         let mut turns: Vec<String> = serde_json::from_str(&self.turns).unwrap_or_default();
         turns.extend(self.head.clone());
         turns
+    }
+
+    fn pause_if_locked(&self, KeyChange { key, given, .. }: &mut KeyChange, ours: &HashSet<String>) -> bool {
+        let (after_ms, pause_ms, cause) = LOCKED_KEY;
+        let was_locked = !given.is_empty() && key.cause.take_if(|before| before == cause).is_some();
+        let is_locked = self.head.is_none() && !given.is_empty() && !given.iter().any(|id| ours.contains(id));
+        let pauses = is_locked && (was_locked || key.free_at < self.now - after_ms);
+        if pauses {
+            (key.free_at, key.cause) = (self.now + pause_ms[usize::from(was_locked)], Some(cause.into()));
+        }
+        pauses
     }
 
     fn row(&self, place: usize, message: Option<KeyMessage>) -> KeyRow {

@@ -20,8 +20,8 @@ use crate::row::{SummaryRow, count};
 use crate::statement::{CommonStatements, Statement};
 use crate::text::Text;
 use crate::{
-    Extent, Finished, HistoryEntry, Listed, Listening, MessageFilter, MessageSummary, Period, Requeue, Scanned, Search,
-    SnapshotHolder, StoreError, Tally,
+    Extent, Finished, HistoryEntry, Listed, Listening, MessageFilter, MessageSummary, OutboxAdmin as _, Period,
+    Requeue, Scanned, Search, SnapshotHolder, StoreError, Tally,
 };
 
 type Bound = sqlx::query::Query<'static, sqlx::Postgres, PgArguments>;
@@ -111,7 +111,7 @@ impl Database for Postgres {
     }
 
     async fn scan_window(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError> {
-        let scan = self.scan_query(&self.sql.scan, search, window, limit);
+        let scan = self.scan_query(&self.sql.scan, search, window, limit).await?;
         Ok(scanned(self.fetch(Reader::Operator, scan).await?, window, limit))
     }
 
@@ -121,7 +121,8 @@ impl Database for Postgres {
         window: u32,
         limit: u32,
     ) -> Result<Option<(Scanned, Vec<Listed>)>, StoreError> {
-        let scan = self.scan_query(&self.sql.scan_failures, search, window, limit).bind(Extent::CAUSES.error_chars);
+        let scan =
+            self.scan_query(&self.sql.scan_failures, search, window, limit).await?.bind(Extent::CAUSES.error_chars);
         let rows: Vec<FailureRow> = self.fetch(Reader::Operator, scan).await?;
         let scanned = scanned(rows.iter().map(|row| row.scanned), window, limit);
         let matches =
@@ -187,15 +188,22 @@ impl Postgres {
         Ok(rows.iter().map(T::from_row).collect::<Result<_, _>>()?)
     }
 
-    fn scan_query(&self, scan: &Statement, search: &Search, window: u32, limit: u32) -> Bound {
+    async fn scan_query(
+        &self,
+        scan: &Statement,
+        search: &Search,
+        window: u32,
+        limit: u32,
+    ) -> Result<Bound, StoreError> {
+        let by_key = search.is_for_delivered_keys() && self.finds_keys().await?;
         let (sql, replacements) = search.statement(scan, |index| format!("($17::text[])[{}]", index + 1));
-        let query = self.bound(query!(sql, window, limit)).bind(search.is_wide());
+        let query = self.bound(query!(sql, window, limit)).bind(search.is_wide() && !by_key);
         let query = query.bind(search.state_words()).bind(search.ids.start()).bind(search.ids.end());
         let time_ms = Some(&search.time_ms).filter(|time_ms| **time_ms != Search::ALWAYS);
         let query = query.bind(time_ms.map(|time_ms| time_ms.start)).bind(search.time_ms.end);
         let query = query.bind(&search.topics).bind(&search.keys).bind(search.reason_words());
         let query = query.bind(search.headers_json()).bind(search.needle().map(|needle| needle.text));
-        query.bind(&search.id_end).bind(search.failed).bind(search.not_due).bind(replacements)
+        Ok(query.bind(&search.id_end).bind(search.failed).bind(search.not_due).bind(replacements).bind(by_key))
     }
 }
 

@@ -1,7 +1,6 @@
 //! The groups of connections to PostgreSQL.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
 use std::time::Instant;
 
 use sqlx::postgres::PgConnection;
@@ -15,6 +14,7 @@ use super::vacuum::Vacuum;
 use super::wake::Listener;
 use crate::admin::purge::Undeletable;
 use crate::cancellations::LongLease;
+use crate::claiming::ClaimState;
 use crate::connections::{Connections, Opener, Work};
 use crate::effects::BinaryGate;
 use crate::refusals::Refusals;
@@ -42,7 +42,7 @@ pub(crate) struct Postgres {
     pub(super) vacuum: Option<Arc<Vacuum>>,
     pub(crate) refusals: Refusals,
     pub(crate) left: Undeletable,
-    pub(crate) unarranged: AtomicU32,
+    pub(crate) claim_state: ClaimState,
     pub(crate) binary_gate: BinaryGate,
     pub(crate) long_lease: LongLease,
 }
@@ -89,7 +89,7 @@ impl Postgres {
             vacuum,
             refusals: Refusals::default(),
             left: Undeletable::default(),
-            unarranged: AtomicU32::new(0),
+            claim_state: Default::default(),
             binary_gate: BinaryGate::default(),
             long_lease: LongLease::default(),
         }

@@ -163,7 +163,7 @@ pub(super) fn refuse_old(version: Option<u32>) -> Result<(), StoreError> {
 
 pub(crate) async fn enable_features(options: &StoreOptions, is_enabled: bool) -> Result<(), StoreError> {
     let names = Names::postgres(&options.table);
-    let sql = Statements::new(&names);
+    let (sql, _lock) = (Statements::new(&names), lock_index_builds(options).await?);
     let mut connection = connector(options)?.open().await?.connection;
     let index: Option<(bool,)> = super::session::ask(&mut connection, sql.endpoint_index_invalid.clone()).await?;
     // A concurrent build that was interrupted leaves an invalid index behind.
@@ -176,6 +176,33 @@ pub(crate) async fn enable_features(options: &StoreOptions, is_enabled: bool) ->
     }
     if !is_enabled {
         sqlx::raw_sql(AssertSqlSafe(sql.enable_features.clone())).execute(&mut connection).await?;
+    }
+    let _ = connection.close().await;
+    Ok(())
+}
+
+/// Waits for other concurrent builds on the table, and returns a connection that holds the lock. It polls, because a build
+/// waits for every running statement, so one that waited for the lock would deadlock with it.
+async fn lock_index_builds(options: &StoreOptions) -> Result<PgConnection, StoreError> {
+    let mut connection = connector(options)?.open().await?.connection;
+    let lock = format!(
+        "select pg_try_advisory_xact_lock(hashtextextended({}, 0))",
+        crate::table::literal(&format!("outboxd index {}", options.table))
+    );
+    execute(&mut connection, "begin isolation level read committed").await?;
+    while !sqlx::Row::get::<bool, _>(&sqlx::raw_sql(AssertSqlSafe(lock.clone())).fetch_one(&mut connection).await?, 0) {
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    }
+    Ok(connection)
+}
+
+pub(crate) async fn index_keys(options: &StoreOptions) -> Result<(), StoreError> {
+    let (names, _lock) = (Names::postgres(&options.table), lock_index_builds(options).await?);
+    let (sql, mut connection) = (Statements::new(&names), connector(options)?.open().await?.connection);
+    if super::session::ask(&mut connection, sql.has_key_index.clone()).await? == Some((0_i64,)) {
+        // A concurrent build that was interrupted leaves an invalid index behind.
+        execute(&mut connection, names.write_into("drop index concurrently if exists {schema}.{key_index}")).await?;
+        execute(&mut connection, sql.key_index.clone()).await?;
     }
     let _ = connection.close().await;
     Ok(())

@@ -30,13 +30,13 @@ mod wake;
 pub(crate) use connect::Postgres;
 pub(crate) use doctor::examine;
 pub(crate) use driver::{addresses, connector};
-pub(crate) use migrate::{LOCK_TIMEOUT, check_version, enable_features, migrate, print};
+pub(crate) use migrate::{LOCK_TIMEOUT, check_version, enable_features, index_keys, migrate, print};
 pub(crate) use repair::repair;
 pub(crate) use shared::Shared;
 
 crate::statement::statements! {
     due_topics claim repair_rows set_aside renew settle settle_delete settle_delete_keyless settle_update_keyless release error_chars_max
-    claim_by_key read_turns write_turns free_discarded unorder
+    claim_by_key window_start read_turns write_turns free_discarded unorder
     sleep awake poll
     discard purge_delivered purge_dead
     publish_copies publish_drafts save saved forget_checkpoints missing_insert
@@ -45,7 +45,7 @@ crate::statement::statements! {
     sleepers wake_sleepers held_first_attempts
     requeue requeue_checkpoints
     versions enable_features record
-    endpoint_grant endpoints_hidden endpoint_index endpoint_index_invalid
+    endpoint_grant endpoints_hidden endpoint_index endpoint_index_invalid key_index
     vacuum vacuum_pages
     columns catalog details routine_settings outdated row_security sequence doctor_server doctor_table oldest_snapshot
 }

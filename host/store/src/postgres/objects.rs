@@ -42,5 +42,7 @@ pub(super) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
         objects::read([(1, include_str!("sql/versions.sql"))].into_iter().chain(migrations).chain(latest));
     // An adopted table may have another one. `details.sql` finds a table that has none.
     objects.retain(|object| (object.kind, &*object.table) != (Kind::PrimaryKey, "{table}"));
+    // It is optional.
+    objects.retain(|object| object.name != "{key_index}");
     objects
 });

@@ -1,10 +1,10 @@
 //! Implements [`OutboxStore`] and [`OutboxRetries`] for PostgreSQL.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outboxd_core::due_bounds::{Poll, Starts};
 use outboxd_core::failure::{Past, Pick, Position, Sleeper};
 use outboxd_core::{Checkpoint, Held, KEY_FAILURES_MAX, Lane, LeaseStatus, MessageId, Order, Settlement};
 use sqlx::AssertSqlSafe;
@@ -14,18 +14,21 @@ use uuid::Uuid;
 use super::turns::are_ordered;
 use super::{Postgres, claimed};
 use crate::change::{Change, DELETED, only_deletes};
-use crate::claiming::{Claims, Taken, by_kind, claim};
+use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
 use crate::database::{Database, query};
 use crate::effects::{Effects, lease_status, saved};
+use crate::lookahead::Edge;
+use crate::polling;
 use crate::retries::sleepers;
-use crate::row::{DueRow, HeldRow, fence, in_order, milliseconds, of_lanes, statuses};
+use crate::row::{HeldRow, fence, in_order, milliseconds, of_lanes, statuses};
 use crate::turns::{ArrangeMode, end_turns, window};
 use crate::{ClaimTerms, Claimed, Due, Notes, OnDelivered, OutboxRetries, OutboxStore, SleeperPage, StoreError, Wake};
 
 #[async_trait]
 impl OutboxStore for Postgres {
     async fn due_topics(&self) -> Result<Due, StoreError> {
-        Ok(self.live_topics().await?.into_iter().collect())
+        let poll = polling::plan(&self.claim_state.bounds);
+        Ok(polling::due(&poll, self.poll(&poll).await?))
     }
 
     async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
@@ -111,13 +114,7 @@ impl OutboxStore for Postgres {
 #[async_trait]
 impl OutboxRetries for Postgres {
     async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
-        let sql = AssertSqlSafe(self.sql.due_topics.clone());
-        let prepared = self.prepared;
-        let rows: Vec<DueRow> = self
-            .claims
-            .run(move |connection| Box::pin(sqlx::query_as(sql).persistent(prepared).fetch_all(connection)))
-            .await?;
-        Ok(rows.into_iter().map(Into::into).collect())
+        self.poll(&Poll::sweep()).await
     }
 
     async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
@@ -183,7 +180,7 @@ impl OutboxRetries for Postgres {
 
 #[async_trait]
 impl Claims for Postgres {
-    async fn take(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Vec<Taken>, StoreError> {
+    async fn take(&self, lanes: &[Lane], terms: ClaimTerms, starts: &Starts) -> Result<Vec<Taken>, StoreError> {
         let mut rows = Vec::new();
         let (plain, by_key) = by_kind(lanes);
         for (lanes, sql) in [(plain, &self.sql.claim), (by_key, &self.sql.claim_by_key)] {
@@ -191,7 +188,7 @@ impl Claims for Postgres {
                 continue;
             }
             // Return what the previous statement leased, even if this one fails.
-            match self.claim_past_refused(&lanes, sql, terms).await {
+            match self.claim_past_refused(&lanes, sql, terms, starts).await {
                 Ok(more) => rows.extend(more),
                 Err(error) if rows.is_empty() => return Err(error),
                 Err(_) => break,
@@ -209,27 +206,51 @@ impl Claims for Postgres {
         Ok(of_lanes(rows.iter().filter_map(readable).collect(), lanes, self.payload_max as u64))
     }
 
-    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick) -> Result<u64, StoreError> {
-        let changed = self.with_repair(|| self.arrange_keys(lanes, mode, pick)).await;
+    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
+        let changed = self.with_repair(|| self.arrange_keys(lanes, mode, pick, starts)).await;
         let changed = self.refusals.ignore_refusal(changed)?;
         self.made_dead(changed);
         Ok(changed)
     }
 
-    fn unarranged(&self) -> &AtomicU32 {
-        &self.unarranged
+    async fn window_start(&self, topic: &str, start: Position, edge: Edge) -> Result<Option<Position>, StoreError> {
+        let (direction, offset) = edge.order();
+        let sql = AssertSqlSafe(self.sql.window_start.with([("direction", direction.into())]));
+        let query = sqlx::query_as(sql)
+            .persistent(self.prepared)
+            .bind(topic.to_owned())
+            .bind(start.due_us)
+            .bind(start.id.0)
+            .bind(offset);
+        let found: Option<(i64, Uuid)> =
+            self.claims.run(move |connection| Box::pin(query.fetch_optional(connection))).await?;
+        Ok(found.map(|(due_us, id)| Position { due_us, id: MessageId(id) }))
+    }
+
+    fn state(&self) -> &ClaimState {
+        &self.claim_state
     }
 }
 
 impl Postgres {
+    async fn poll(&self, poll: &Poll) -> Result<Vec<(i64, String)>, StoreError> {
+        let (topics, due_us, ids) = start_columns(poll.starts.0.keys(), &poll.starts);
+        let query = sqlx::query_as(AssertSqlSafe(self.sql.due_topics.clone())).persistent(self.prepared);
+        let query = query.bind(topics).bind(due_us).bind(ids);
+        let rows = self.claims.run(move |connection| Box::pin(query.fetch_all(connection)));
+        let topics = polling::run(&self.claim_state.bounds, poll, rows).await?;
+        Ok(topics.into_iter().map(|(topic, due_ms)| (due_ms, String::from_utf8_lossy(&topic).into())).collect())
+    }
+
     /// Claims from lanes of one kind, with that kind's statement.
     pub(super) async fn claim_lanes(
         &self,
         lanes: &[Lane],
         sql: &Arc<str>,
         terms: ClaimTerms,
+        starts: &Starts,
     ) -> Result<Vec<PgRow>, StoreError> {
-        let topics: Vec<String> = lanes.iter().map(|lane| lane.topic.to_string()).collect();
+        let (topics, due_us, ids) = start_columns(lanes.iter().map(|lane| &lane.topic), starts);
         let slots: Vec<i64> = lanes.iter().map(|lane| i64::from(lane.slots)).collect();
         let by_key = lanes.iter().any(|lane| lane.order != Order::None).then(|| are_ordered(lanes));
         let (sql, lease_ms, payload_max) = (AssertSqlSafe(sql.clone()), lease_ms(terms.lease), self.payload_max);
@@ -247,7 +268,7 @@ impl Postgres {
                     None => query,
                     Some(are_ordered) => query.bind(window).bind(i64::from(KEY_FAILURES_MAX)).bind(are_ordered),
                 };
-                Box::pin(query.bind(terms.only_first()).fetch_all(connection))
+                Box::pin(query.bind(terms.only_first()).bind(due_us).bind(ids).fetch_all(connection))
             })
             .await
     }
@@ -313,6 +334,14 @@ impl Postgres {
         })
         .await
     }
+}
+
+/// Returns the topics and their starts as one array per parameter.
+pub(super) fn start_columns<'a>(
+    topics: impl Iterator<Item = &'a Arc<str>>,
+    starts: &Starts,
+) -> (Vec<String>, Vec<i64>, Vec<Uuid>) {
+    topics.map(|topic| (topic.to_string(), starts.of(topic).due_us, starts.of(topic).id.0)).collect()
 }
 
 /// Statements take a lease as a duration, so that only the database's clock decides when it expires.

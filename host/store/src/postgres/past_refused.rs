@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use outboxd_core::Lane;
+use outboxd_core::due_bounds::Starts;
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgRow;
 use tracing::warn;
@@ -42,12 +43,13 @@ impl Postgres {
         lanes: &[Lane],
         sql: &Arc<str>,
         terms: ClaimTerms,
+        starts: &Starts,
     ) -> Result<Vec<PgRow>, StoreError> {
-        let together = self.with_repair(|| self.claim_lanes(lanes, sql, terms)).await;
+        let together = self.with_repair(|| self.claim_lanes(lanes, sql, terms, starts)).await;
         let Err(StoreError::Refused(_)) = together else { return together };
         let mut rows = Vec::new();
         for lane in lanes {
-            let claimed = match self.claim_lanes(std::slice::from_ref(lane), sql, terms).await {
+            let claimed = match self.claim_lanes(std::slice::from_ref(lane), sql, terms, starts).await {
                 Err(StoreError::Refused(error)) => self.set_aside(lane, &error).await.map(|()| Vec::new()),
                 claimed => claimed,
             };

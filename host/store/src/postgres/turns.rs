@@ -10,21 +10,29 @@
 
 use std::collections::HashMap;
 
+use outboxd_core::due_bounds::Starts;
 use outboxd_core::failure::Pick;
 use outboxd_core::{Lane, Order};
 use sqlx::AssertSqlSafe;
 
 use super::Postgres;
+use super::outbox::start_columns;
 use crate::StoreError;
 use crate::turns::{ArrangeMode, KeyRow, arrange, keys_max, lacking_first_attempts, per_key_max, window};
 
 impl Postgres {
     /// Gives free slots to waiting messages and holds the other due ones. Returns how many keys changed.
-    pub(super) async fn arrange_keys(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick) -> Result<u64, StoreError> {
-        let mut rows = self.read_turns(lanes, mode, pick).await?;
+    pub(super) async fn arrange_keys(
+        &self,
+        lanes: &[Lane],
+        mode: ArrangeMode,
+        pick: Pick,
+        starts: &Starts,
+    ) -> Result<u64, StoreError> {
+        let mut rows = self.read_turns(lanes, mode, pick, starts).await?;
         if rows.iter().any(KeyRow::is_new) {
             // A statement does not see rows that it adds itself.
-            rows = self.read_turns(lanes, mode, pick).await?;
+            rows = self.read_turns(lanes, mode, pick, starts).await?;
         }
         rows.extend(self.first_attempts(lacking_first_attempts(&rows, lanes), per_key_max(lanes)).await?);
         let changes = arrange(rows, lanes, mode, pick, &HashMap::new());
@@ -42,15 +50,21 @@ impl Postgres {
         Ok(written.max(0) as u64)
     }
 
-    async fn read_turns(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick) -> Result<Vec<KeyRow>, StoreError> {
-        let topics: Vec<String> = lanes.iter().map(|lane| lane.topic.to_string()).collect();
+    async fn read_turns(
+        &self,
+        lanes: &[Lane],
+        mode: ArrangeMode,
+        pick: Pick,
+        starts: &Starts,
+    ) -> Result<Vec<KeyRow>, StoreError> {
+        let (topics, due_us, ids) = start_columns(lanes.iter().map(|lane| &lane.topic), starts);
         let (window, keys, per_key) = (window(lanes, mode), keys_max(lanes), per_key_max(lanes));
         let (sql, prepared) = (AssertSqlSafe(self.sql.read_turns.clone()), self.prepared);
         self.claims
             .run(move |connection| {
                 let query = sqlx::query_as(sql).persistent(prepared).bind(topics).bind(window).bind(keys);
                 let query = query.bind(mode == ArrangeMode::Idle).bind(per_key);
-                Box::pin(query.bind(pick == Pick::FirstAttempts).fetch_all(connection))
+                Box::pin(query.bind(pick == Pick::FirstAttempts).bind(due_us).bind(ids).fetch_all(connection))
             })
             .await
     }

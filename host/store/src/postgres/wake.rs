@@ -1,6 +1,7 @@
 //! Wakes a relay with LISTEN, and registers it as a sleeper so that producers notify it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use outboxd_core::quoted;
@@ -50,6 +51,12 @@ const REST: Duration = Duration::from_millis(5);
 /// them would notify nobody.
 const BUSY_AFTER: Duration = Duration::from_millis(50);
 
+/// A relay that gets this many notifications in a second without claiming anything is woken for other relays' messages. Each makes its
+/// producer's commit wait for a lock of the whole server, so the relay polls for a while instead.
+const NOTIFIED_IN_VAIN: u32 = 20;
+/// How often and how many times it then polls.
+const MUTED_POLLS: (Duration, u32) = (Duration::from_millis(20), 50);
+
 pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(100);
 pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
@@ -58,6 +65,8 @@ pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(5);
 pub(crate) struct Listener {
     asleep: watch::Sender<bool>,
     pace: Mutex<Pace>,
+    /// The notifications since the last claim.
+    notified: Arc<AtomicU32>,
     listens: watch::Receiver<Listening>,
     task: JoinHandle<()>,
 }
@@ -72,7 +81,13 @@ impl Listener {
             age_max: options.connection_age_max,
         };
         let sql = Statements::new(&Names::postgres(&options.table));
-        Ok(Self::with_task(listens, |asleep| Work { source, sql, relay: Uuid::new_v4(), signal, asleep, up }.listen()))
+        let (relay, notified) = (Uuid::new_v4(), Arc::<AtomicU32>::default());
+        let work = |asleep| {
+            Work { source, sql, relay, signal, asleep, up, notified: notified.clone(), muted_polls: 0 }.listen()
+        };
+        let mut listener = Self::with_task(listens, work);
+        listener.notified = notified;
+        Ok(listener)
     }
 
     /// Spawns `task`, which is told whether the relay sleeps.
@@ -84,7 +99,13 @@ impl Listener {
         F: Future<Output = ()> + Send + 'static,
     {
         let (asleep, sleeping) = watch::channel(false);
-        Listener { asleep, pace: Mutex::default(), listens, task: tokio::spawn(task(sleeping)) }
+        Listener {
+            asleep,
+            pace: Mutex::default(),
+            notified: Arc::default(),
+            listens,
+            task: tokio::spawn(task(sleeping)),
+        }
     }
 
     pub(crate) fn state(&self) -> Listening {
@@ -104,6 +125,7 @@ impl Listener {
 
     /// Notes that the relay claimed something, and looks again before it waits.
     pub(crate) fn claimed(&self) {
+        self.notified.store(0, Relaxed);
         if self.pace().claims(Instant::now()) >= BUSY_AFTER {
             self.say(false);
         }
@@ -182,6 +204,9 @@ struct Work {
     signal: Arc<Signal>,
     asleep: watch::Receiver<bool>,
     up: watch::Sender<Listening>,
+    notified: Arc<AtomicU32>,
+    /// The polls that are left before producers are asked to notify again.
+    muted_polls: u32,
 }
 
 impl Work {
@@ -235,7 +260,7 @@ impl Work {
         self.asleep.mark_changed();
         let mut looks = [].iter();
         let mut look = None;
-        let mut said_at = Instant::now();
+        let [mut said_at, mut poll_at, mut counted_from] = [Instant::now(); 3];
         loop {
             // The time counts from the last write, not from the last notification: otherwise a sleeper with many
             // notifications would never renew its row, and producers would stop believing it.
@@ -243,7 +268,17 @@ impl Work {
             tokio::select! {
                 // This is safe to cancel, since it never consumes part of a notification.
                 received = listener.try_recv() => match received {
-                    Ok(Some(_)) => self.signal.raise(),
+                    Ok(Some(_)) => {
+                        self.signal.raise();
+                        if counted_from.elapsed() > Duration::from_secs(1) {
+                            counted_from = Instant::now();
+                            self.notified.store(0, Relaxed);
+                        }
+                        if self.muted_polls == 0 && self.notified.fetch_add(1, Relaxed) >= NOTIFIED_IN_VAIN {
+                            (self.muted_polls, poll_at) = (MUTED_POLLS.1, Instant::now() + MUTED_POLLS.0);
+                            self.asleep.mark_changed();
+                        }
+                    }
                     Ok(None) => return Err(StoreError::Unavailable("the connection was closed".into())),
                     Err(error) => return Err(error.into()),
                 },
@@ -256,6 +291,14 @@ impl Work {
                     said_at = Instant::now();
                     looks = if *self.asleep.borrow() { LOOK_AGAIN_AFTER_MS.iter() } else { [].iter() };
                     look = looks.next().map(|after| said_at + Duration::from_millis(*after));
+                }
+                () = sleep_until(poll_at), if self.muted_polls > 0 => {
+                    self.signal.nudge();
+                    (self.muted_polls, poll_at) = (self.muted_polls - 1, Instant::now() + MUTED_POLLS.0);
+                    if self.muted_polls == 0 {
+                        self.notified.store(0, Relaxed);
+                        self.asleep.mark_changed();
+                    }
                 }
                 () = sleep_until(next) => match look {
                     Some(looked) => {
@@ -273,7 +316,7 @@ impl Work {
 
     /// Writes or deletes the sleeper's row, which also tests whether the connection is alive.
     async fn say(&self, listener: &mut PgListener) -> Result<(), StoreError> {
-        let query = if *self.asleep.borrow() {
+        let query = if *self.asleep.borrow() && self.muted_polls == 0 {
             sqlx::query(AssertSqlSafe(self.sql.sleep.clone())).bind(self.relay).bind(milliseconds(BELIEVED_FOR))
         } else {
             sqlx::query(AssertSqlSafe(self.sql.awake.clone())).bind(self.relay)

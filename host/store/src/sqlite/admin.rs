@@ -86,7 +86,15 @@ impl Database for Sqlite {
                 let rows = discard.fetch_all(&mut *transaction).await?;
                 let ids: Vec<String> = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
                 let updates = ids.iter().map(|id| (id.clone(), KeyUpdate::discarded(id.clone()))).collect();
-                arrange_keys(&mut transaction, &sql, &[], ArrangeMode::Ended, Pick::OLDEST, updates).await?;
+                arrange_keys(
+                    &mut transaction,
+                    &sql,
+                    &[],
+                    ArrangeMode::Ended,
+                    (Pick::OLDEST, &Default::default()),
+                    updates,
+                )
+                .await?;
                 transaction.commit().await?;
                 Ok(ids.len() as u64)
             })
@@ -107,16 +115,18 @@ impl Database for Sqlite {
     }
 
     async fn scan_window(&self, search: &Search, window: u32, limit: u32) -> Result<Scanned, StoreError> {
+        let by_key = search.is_for_delivered_keys() && crate::OutboxAdmin::finds_keys(self).await?;
         let (sql, replacements) = search.statement(&self.sql.scan, |index| format!("?17 ->> {index}"));
-        let query =
-            bound(query!(sql, window, limit)).bind(search.is_wide()).bind(json!(search.state_words()).to_string());
+        let query = bound(query!(sql, window, limit))
+            .bind(search.is_wide() && !by_key)
+            .bind(json!(search.state_words()).to_string());
         let query = query.bind(search.ids.start().to_string()).bind(search.ids.end().to_string());
         let query = query.bind((search.time_ms != Search::ALWAYS).then_some(search.time_ms.start));
         let lists = [json!(search.topics), json!(search.keys), json!(search.reason_words())];
         let query = lists.iter().map(ToString::to_string).fold(query.bind(search.time_ms.end), Bound::bind);
         let query =
             query.bind(search.headers_json()).bind(search.needle().map(|needle| needle.text)).bind(&search.id_end);
-        let query = query.bind(search.failed).bind(search.not_due).bind(json!(replacements).to_string());
+        let query = query.bind(search.failed).bind(search.not_due).bind(json!(replacements).to_string()).bind(by_key);
         let rows: Vec<(Text, i64, bool)> = self.fetch(Reader::Operator, query).await?;
         let rows = rows.into_iter().filter_map(|(id, place, matches)| Some((id.0.parse().ok()?, place, matches)));
         Ok(scanned(rows, window, limit))

@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
 
 use sqlx::ConnectOptions;
 use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection, SqliteJournalMode, SqliteSynchronous as Synchronous};
@@ -13,6 +12,7 @@ use super::file::{DatabaseFile, refuse_network_share};
 use super::wake::WalWatch;
 use crate::admin::purge::Undeletable;
 use crate::cancellations::LongLease;
+use crate::claiming::ClaimState;
 use crate::connections::{Connections, Opener, Work};
 use crate::effects::BinaryGate;
 use crate::refusals::Refusals;
@@ -48,7 +48,7 @@ pub(crate) struct Sqlite {
     pub(crate) member: Option<Arc<Member>>,
     pub(crate) refusals: Refusals,
     pub(crate) left: Undeletable,
-    pub(crate) unarranged: AtomicU32,
+    pub(crate) claim_state: ClaimState,
     pub(crate) binary_gate: BinaryGate,
     pub(crate) long_lease: LongLease,
     /// Held while a checkpoint is written, so that a settle waits behind one of them at most.
@@ -85,7 +85,7 @@ impl Sqlite {
             member,
             refusals: Refusals::default(),
             left: Undeletable::default(),
-            unarranged: AtomicU32::new(0),
+            claim_state: Default::default(),
             binary_gate: BinaryGate::default(),
             long_lease: LongLease::default(),
             saving: tokio::sync::Mutex::default(),

@@ -88,6 +88,7 @@ async fn apply(connection: &mut SqliteConnection, options: &StoreOptions) -> Res
     execute(&mut transaction, names.write_into(REPEATABLE)).await?;
     if !comparison.is_recorded {
         execute(&mut transaction, sql.endpoint_index.clone()).await?;
+        execute(&mut transaction, sql.key_index.clone()).await?;
         comparison.log_creation();
     }
     transaction.commit().await?;
@@ -115,6 +116,14 @@ pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), StoreE
     let mut connection = parse(options)?.connect().await?;
     sqlx::raw_sql(AssertSqlSafe(sql.endpoint_index.clone())).execute(&mut connection).await?;
     sqlx::raw_sql(AssertSqlSafe(sql.enable_features.clone())).execute(&mut connection).await?;
+    let _ = connection.close().await;
+    Ok(())
+}
+
+pub(crate) async fn index_keys(options: &StoreOptions) -> Result<(), StoreError> {
+    let sql = Statements::new(&Names::sqlite(&options.table).map_err(StoreError::Broken)?);
+    let mut connection = parse(options)?.connect().await?;
+    execute(&mut connection, sql.key_index.clone()).await?;
     let _ = connection.close().await;
     Ok(())
 }
@@ -197,6 +206,7 @@ pub(crate) fn print(table: &TableName) -> Result<String, StoreError> {
     let names = Names::sqlite(table).map_err(StoreError::Broken)?;
     let sql = Statements::new(&names);
     let migrations = crate::schema::print(&names, &sql.versions, &sql.record, MIGRATIONS);
-    let index = names.write_into(include_str!("sql/endpoint_index.sql").trim_end());
+    let indexes = [include_str!("sql/endpoint_index.sql"), include_str!("sql/key_index.sql")];
+    let index = indexes.map(|index| names.write_into(index.trim_end())).join(";\n\n");
     Ok(format!("{migrations}\n{}\n{index};\n", names.write_into(REPEATABLE)))
 }

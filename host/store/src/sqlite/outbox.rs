@@ -2,10 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use outboxd_core::due_bounds::Starts;
 use outboxd_core::failure::{Past, Pick, Position, Sleeper};
 use outboxd_core::{Checkpoint, Held, Lane, LeaseId, LeaseStatus, MessageId, Order, Settlement};
 use serde_json::json;
@@ -13,13 +13,14 @@ use sqlx::{AssertSqlSafe, Connection};
 use tracing::warn;
 
 use super::Sqlite;
-use super::turns::{FAILURES_MAX, arrange_keys, lanes_json};
+use super::turns::{FAILURES_MAX, arrange_keys, lanes_json, start_columns};
 use crate::change::{Change, only_deletes};
-use crate::claiming::{Claims, Taken, by_kind, claim};
+use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
 use crate::database::{Database, query};
 use crate::effects::{Effects, lease_status, saved};
 use crate::invalid_topics::{self, without_invalid};
 use crate::key_updates::KeyUpdate;
+use crate::lookahead::Edge;
 use crate::retries::sleepers;
 use crate::row::{ClaimRow, HeldRow, fence, in_order, milliseconds, of_lanes, statuses};
 use crate::turns::{ArrangeMode, end_turns, ended, slots_max, window};
@@ -170,7 +171,7 @@ impl OutboxRetries for Sqlite {
 
 #[async_trait]
 impl Claims for Sqlite {
-    async fn take(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Vec<Taken>, StoreError> {
+    async fn take(&self, lanes: &[Lane], terms: ClaimTerms, starts: &Starts) -> Result<Vec<Taken>, StoreError> {
         let mut rows = Vec::new();
         let (plain, by_key) = by_kind(lanes);
         for (lanes, sql) in [(plain, &self.sql.claim), (by_key, &self.sql.claim_by_key)] {
@@ -178,7 +179,7 @@ impl Claims for Sqlite {
                 continue;
             }
             // An error must not drop messages that are leased already.
-            match self.claim_lanes(&lanes, sql, terms).await {
+            match self.claim_lanes(&lanes, sql, terms, starts).await {
                 Ok(more) => rows.extend(more),
                 Err(error) if rows.is_empty() => return Err(error),
                 Err(_) => break,
@@ -189,12 +190,13 @@ impl Claims for Sqlite {
         Ok(of_lanes(rows.into_iter().filter_map(readable).collect(), lanes, self.payload_max as u64))
     }
 
-    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick) -> Result<u64, StoreError> {
-        let (sql, lanes) = (self.sql.clone(), lanes.to_vec());
+    async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
+        let (sql, lanes, starts) = (self.sql.clone(), lanes.to_vec(), starts.clone());
         self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
-                let changed = arrange_keys(&mut transaction, &sql, &lanes, mode, pick, HashMap::new()).await?;
+                let changed =
+                    arrange_keys(&mut transaction, &sql, &lanes, mode, (pick, &starts), HashMap::new()).await?;
                 transaction.commit().await?;
                 Ok(changed)
             })
@@ -202,8 +204,17 @@ impl Claims for Sqlite {
         .await
     }
 
-    fn unarranged(&self) -> &AtomicU32 {
-        &self.unarranged
+    async fn window_start(&self, topic: &str, start: Position, edge: Edge) -> Result<Option<Position>, StoreError> {
+        let ((direction, offset), (due_ms, id)) = (edge.order(), start_columns(start));
+        let query = sqlx::query_as(AssertSqlSafe(self.sql.window_start.with([("direction", direction.into())])));
+        let query = query.bind(topic.to_owned()).bind(due_ms).bind(id).bind(offset);
+        let found: Option<(i64, String)> =
+            self.read(move |connection| Box::pin(query.fetch_optional(connection))).await?;
+        Ok(found.and_then(|(due_us, id)| Some(Position { due_us, id: MessageId(id.parse().ok()?) })))
+    }
+
+    fn state(&self) -> &ClaimState {
+        &self.claim_state
     }
 }
 
@@ -214,10 +225,11 @@ impl Sqlite {
         lanes: &[Lane],
         sql: &Arc<str>,
         terms: ClaimTerms,
+        starts: &Starts,
     ) -> Result<Vec<ClaimRow>, StoreError> {
         let (slots_max, window) = (slots_max(lanes), window(lanes, ArrangeMode::Idle));
         let by_key = lanes.iter().any(|lane| lane.order != Order::None);
-        let lanes = lanes_json(lanes);
+        let lanes = lanes_json(lanes, starts);
         let (sql, lease_ms, payload_max) = (AssertSqlSafe(sql.clone()), milliseconds(terms.lease), self.payload_max);
         self.write(move |connection| {
             let query = sqlx::query_as(sql).bind(lanes).bind(slots_max).bind(lease_ms).bind(payload_max);
@@ -274,7 +286,15 @@ impl Sqlite {
                 let keyed: HashSet<&str> = rows.iter().filter_map(HeldRow::id_of_keyed).collect();
                 updates.retain(|id, _| keyed.contains(&**id));
                 if !updates.is_empty() {
-                    arrange_keys(&mut transaction, &sql, &ended, ArrangeMode::Ended, Pick::OLDEST, updates).await?;
+                    arrange_keys(
+                        &mut transaction,
+                        &sql,
+                        &ended,
+                        ArrangeMode::Ended,
+                        (Pick::OLDEST, &Starts::default()),
+                        updates,
+                    )
+                    .await?;
                 }
                 for statement in statements {
                     sqlx::query(AssertSqlSafe(statement)).bind(changes.clone()).execute(&mut *transaction).await?;

@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-use outboxd_core::failure::Pick;
+use outboxd_core::due_bounds::Starts;
+use outboxd_core::failure::{Pick, Position};
 use outboxd_core::{KEY_FAILURES_MAX, Lane, Order};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, SqliteConnection};
@@ -18,10 +19,10 @@ pub(super) async fn arrange_keys(
     sql: &Statements,
     lanes: &[Lane],
     mode: ArrangeMode,
-    pick: Pick,
+    (pick, starts): (Pick, &Starts),
     updates: HashMap<String, KeyUpdate<String>>,
 ) -> sqlx::Result<u64> {
-    let (asked, window, only_first) = (lanes_json(lanes), window(lanes, mode), pick == Pick::FirstAttempts);
+    let (asked, window, only_first) = (lanes_json(lanes, starts), window(lanes, mode), pick == Pick::FirstAttempts);
     if mode != ArrangeMode::Ended {
         let add = sqlx::query(AssertSqlSafe(sql.add_keys.clone())).bind(&asked).bind(window).bind(only_first);
         add.execute(&mut *connection).await?;
@@ -59,12 +60,17 @@ pub(super) async fn arrange_keys(
 }
 
 /// The lanes as the statements' `json_each` reads them.
-pub(super) fn lanes_json(lanes: &[Lane]) -> String {
+pub(super) fn lanes_json(lanes: &[Lane], starts: &Starts) -> String {
     let lane = |lane: &Lane| {
         let is_ordered = matches!(lane.order, Order::ByKey { .. });
-        json!({ "topic": &*lane.topic, "slots": lane.slots, "is_ordered": is_ordered })
+        let (due_ms, id) = start_columns(starts.of(&lane.topic));
+        json!({ "topic": &*lane.topic, "slots": lane.slots, "is_ordered": is_ordered, "due_ms": due_ms, "id": id })
     };
     json!(lanes.iter().map(lane).collect::<Vec<_>>()).to_string()
+}
+
+pub(super) fn start_columns(start: Position) -> (i64, String) {
+    (if start.due_us > 0 { start.due_us / 1000 } else { i64::MIN }, start.id.to_string())
 }
 
 /// The circuit breaker's threshold, as a statement parameter.

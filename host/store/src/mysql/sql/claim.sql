@@ -1,9 +1,10 @@
 -- Locks the due messages of a lane and returns them: ?1 claimed.sql, ?2 topic, ?3 slots, ?4 most lost leases, ?5 whether
--- to take only first attempts. Any other index or order would lock all due messages.
+-- to take only first attempts, ?6 start.sql. Any other index or order would lock all due messages.
 select ?1, 0 as key_failures
 from {table} as m force index (due)
 where m.topic = ?2
     and m.phase = _binary 'live'
+    and (?6)
     and m.available_at <= utc_timestamp(6)
     and m.lapses + (m.state = 'processing') <= ?4
     and (not ?5 or {is_first_attempt})

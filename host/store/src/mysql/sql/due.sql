@@ -1,5 +1,5 @@
 -- The first due messages of a topic whose keys take turns, each beside its key: ?1 topic, ?2 most messages, ?3 most lost
--- leases, ?4 has_turn.sql, ?5 whether to read only first attempts. It locks nothing.
+-- leases, ?4 has_turn.sql, ?5 whether to read only first attempts, ?6 start.sql. It locks nothing.
 select
     m.id,
     m.`key`,
@@ -10,6 +10,7 @@ from {table} as m force index (due)
 left join {keys} as k force index (primary) on k.topic = m.topic and k.`key` = m.`key`
 where m.topic = ?1
     and m.phase = _binary 'live'
+    and (?6)
     and m.available_at <= utc_timestamp(6)
     and m.lapses + (m.state = 'processing') <= ?3
     and (not ?5 or {is_first_attempt})

@@ -1,4 +1,5 @@
--- The number of delivered messages, at most ?1, the lowest place of those that were delivered first, and the highest place.
+-- The number of delivered messages, at most ?1, the lowest place of those that were delivered first, and the lowest and the highest
+-- place of all.
 select
     (select count(*) from (select 1 from {table} force index (ended) where phase = 'delivered' limit ?1) as counted),
     (
@@ -7,4 +8,5 @@ select
             select seq from {table} force index (ended) where phase = _binary 'delivered' order by phase, ended_at limit 1000
         ) as oldest
     ),
+    (select coalesce(min(seq), 0) from {table}),
     (select coalesce(max(seq), 0) from {table})

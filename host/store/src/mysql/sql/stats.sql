@@ -1,9 +1,9 @@
 -- The numbers of each topic: ?1 most delivered messages to count, ?2 the condition of a sample of places, ?3 the number of
--- messages that each one in the sample stands for. The last error is the one that was written last, by the times in the
--- history.
+-- messages that each one in the sample stands for, ?4 undelivered.sql, ?5 whether the sample stands for the delivered messages,
+-- ?6 the other messages that it stands for.
 select
     t.*,
-    ?3 > 1 as delivered_is_estimate,
+    ?3 > 1 and ?5 as delivered_is_estimate,
     (select f.last_error from {table} as f where f.id = unhex(right(t.failed_last, 32))) as last_error
 from (
     select
@@ -32,16 +32,12 @@ from (
             timestampdiff(
                 microsecond, min(case when phase = 'live' and available_at <= utc_timestamp(6) then available_at end), utc_timestamp(6)
             ) div 1000 as oldest_due_ms,
-            max(case when last_error is not null then concat(
-                lpad(coalesce(json_extract(history, concat('$[', greatest(json_length(history), 1) - 1, '].at_ms')), 0), 20, '0'),
-                hex(id)
-            ) end) as failed_last,
+            max(failed_last) as failed_last,
             0 as delivered,
             0 as blocked_keys,
             0 as resting_keys,
             0 as paused
-        from {table} force index (ended)
-        where phase in ('live', 'held', 'dead')
+        from (?4) as undelivered
         group by topic
         union all
         select topic, 0, 0, 0, 0, 0, 0, null, null, count(*), 0, 0, 0
@@ -50,10 +46,18 @@ from (
         ) as latest
         group by topic
         union all
-        select topic, 0, 0, 0, 0, 0, 0, null, null, count(*) * ?3, 0, 0, 0
-        from {table} force index (published)
+        select
+            topic,
+            count(state = 'pending' or null) * ?3,
+            count(state = 'pending' and attempts = 0 and reason is null and available_at > utc_timestamp(6) or null) * ?3,
+            0,
+            count(state = 'held' or null) * ?3,
+            count(state = 'dead' or null) * ?3,
+            count(state = 'dead' and reason = 'discarded' or null) * ?3,
+            null, null, count(state = 'delivered' or null) * ?3, 0, 0, 0
+        from {table} as m force index (published)
         where (?2)
-            and phase = 'delivered'
+            and (?5 and m.phase = 'delivered' or ?6)
         group by topic
         union all
         select

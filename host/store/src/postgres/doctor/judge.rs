@@ -141,12 +141,12 @@ pub(super) fn snapshot(holder: Option<&SnapshotHolder>, sees_all: bool, longest:
     const CHECK: &str = "snapshot";
     let Some(holder) = holder else { return Finding::ok(CHECK, "nobody holds one") };
     let found = format!("the oldest is held {}", holder.told());
-    let advice = "end it (select pg_terminate_backend(PID), rollback prepared, or drop the slot): until then, vacuum cannot remove dead rows";
+    let advice = "end it (select pg_terminate_backend(PID), rollback prepared, end the standby's query, or drop the slot): until then, vacuum cannot remove dead rows";
     match holder.age_s {
         Some(age) if age > longest.as_secs_f64() => Finding::warn(CHECK, found, advice),
         Some(_) => Finding::ok(CHECK, found),
-        // A slot has no age, and is meant to move on.
-        None if holder.holder.starts_with("the replication slot") => Finding::ok(CHECK, found),
+        // A slot or a standby has an age only if messages were delivered since, and is meant to move on.
+        None if !holder.holder.starts_with("pid ") => Finding::ok(CHECK, found),
         None if !sees_all => {
             Finding::warn(CHECK, found, "grant pg_read_all_stats to this role, to see its owner and age")
         }

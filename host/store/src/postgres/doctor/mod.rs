@@ -190,7 +190,13 @@ async fn look(
         Err(StoreError::Broken(error)) => findings.push(Finding::fail("privileges", error, GRANTS)),
         Err(error) => return Err(error),
     }
-    let holder: Option<SnapshotHolder> = within(session::ask(connection, sql.oldest_snapshot.clone())).await?;
+    let holder: Option<SnapshotHolder> = match within(session::ask(connection, sql.oldest_snapshot.clone())).await {
+        // The outbox is missing, or this role may not read it.
+        Err(StoreError::Broken(_)) => {
+            within(session::ask(connection, sql.oldest_snapshot.with([("snapshot_age", "null".into())]))).await?
+        }
+        holder => holder?,
+    };
     findings.push(judge::snapshot(holder.as_ref(), server.sees_all, snapshot_max));
     Ok(())
 }

@@ -1,5 +1,5 @@
 -- Leases due messages and returns them: $1 topics, $2 slots per topic, $3 lease in milliseconds, $4 largest payload, $5
--- most lost leases, $6 whether to take only first attempts.
+-- most lost leases, $6 whether to take only first attempts, $7 and $8 the position to start at.
 -- The array is an InitPlan, which runs once: otherwise a plan could take more rows than the lanes have slots for. The
 -- update finds its rows by their place, which does not change while they are locked. now() is right, not
 -- clock_timestamp(): with a volatile bound the scan would read every future message of the topic.
@@ -10,17 +10,20 @@ where m.ctid = any (array(
     from (
         select
             asked.topic,
+            asked.due_us,
+            asked.id,
             case
                 when exists (select from {control} as c where c.topic = asked.topic and c.key = '' and c.paused_at is not null) then 0
                 else asked.slots
             end as slots
-        from unnest($1::text[], $2::bigint[]) as asked (topic, slots)
+        from unnest($1::text[], $2::bigint[], $7::bigint[], $8::uuid[]) as asked (topic, slots, due_us, id)
     ) as lane
     cross join lateral (
         select o.ctid as place
         from only {table} as o
         where o.topic = lane.topic
             and o.state in ('pending', 'processing')
+            and (o.available_at, o.id) >= {lane_start}
             and o.available_at <= now()
             and coalesce(o.lapses, 0)::bigint + case when o.state = 'processing' then 1 else 0 end <= $5
             and (not $6 or {is_first_attempt})

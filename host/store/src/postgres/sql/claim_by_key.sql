@@ -1,7 +1,7 @@
 -- Leases due messages of topics that are ordered or limited by key and returns them: $1 topics, $2 slots per topic, $3
 -- lease in milliseconds, $4 largest payload, $5 most lost leases, $6 due messages to look at per topic, $7 failures in
 -- a row of a key's target after which a single call tries it, $8 which of the topics are ordered, $9 whether to take
--- only first attempts.
+-- only first attempts, $10 and $11 the position to start at.
 -- The statement is claim.sql, except that a message with a key must have its turn. Due messages without a turn are read
 -- in vain until they are held.
 update only {table} as m
@@ -11,12 +11,14 @@ where m.ctid = any (array(
     from (
         select
             asked.topic,
+            asked.due_us,
+            asked.id,
             asked.is_ordered,
             case
                 when exists (select from {control} as c where c.topic = asked.topic and c.key = '' and c.paused_at is not null) then 0
                 else asked.slots
             end as slots
-        from unnest($1::text[], $2::bigint[], $8::boolean[]) as asked (topic, slots, is_ordered)
+        from unnest($1::text[], $2::bigint[], $8::boolean[], $10::bigint[], $11::uuid[]) as asked (topic, slots, is_ordered, due_us, id)
     ) as lane
     cross join lateral (
         select o.ctid as place
@@ -28,6 +30,7 @@ where m.ctid = any (array(
                     from only {table} as d
                     where d.topic = lane.topic
                         and d.state in ('pending', 'processing')
+                        and (d.available_at, d.id) >= {lane_start}
                         and d.available_at <= now()
                         and coalesce(d.lapses, 0)::bigint + case when d.state = 'processing' then 1 else 0 end <= $5
                         and (not $9 or {is_first_attempt})

@@ -1,30 +1,38 @@
--- The topics that are not paused and have a live message or a key that may go on, and for how many milliseconds each
--- has been due, longest first. A negative number is the time until the topic is due.
+-- Each topic's first unfinished message and first free key, as polling.rs reads them. The topics $1 are read only from the
+-- positions $2 and $3 on, and only until a second from now: each claim leaves a dead entry at the end of its lease.
 -- The scan jumps from topic to topic in the index: thousands of topics cost as many probes, and millions of rows cost
--- nothing.
+-- nothing. It covers only the gaps between those topics.
 -- The delete changes nothing, but fails on a read-only server: an idle relay would otherwise stay on a demoted primary.
 with recursive writable as (
     delete from {control} where false
 ),
 topics as (
-    (
-        select topic
-        from only {table}
-        where state in ('pending', 'processing')
-        order by topic
-        limit 1
-    )
+    select gap.topic, lead(gap.topic) over (order by gap.topic) as before, gap.topic = '' as is_found
+    from unnest(array_prepend('', $1::text[])) as gap (topic)
     union all
-    select (
-        select o.topic
-        from only {table} as o
-        where o.state in ('pending', 'processing')
-            and o.topic > topics.topic
-        order by o.topic
-        limit 1
-    )
+    select next.topic::text collate "default", topics.before, true
     from topics
-    where topics.topic is not null
+    cross join lateral (
+        (
+            select o.topic
+            from only {table} as o
+            where o.state in ('pending', 'processing')
+                and o.topic > topics.topic
+                and o.topic < topics.before
+            order by o.topic
+            limit 1
+        )
+        union all
+        (
+            select o.topic
+            from only {table} as o
+            where o.state in ('pending', 'processing')
+                and o.topic > topics.topic
+                and topics.before is null
+            order by o.topic
+            limit 1
+        )
+    ) as next
 ),
 free_topics as (
     (
@@ -47,7 +55,7 @@ free_topics as (
     where free_topics.topic is not null
 ),
 due as (
-    select topics.topic, oldest.available_at as since
+    select topics.topic, oldest.available_at as since, oldest.id
     from topics
     cross join lateral (
         select o.available_at, o.id
@@ -57,8 +65,22 @@ due as (
         order by o.available_at, o.id
         limit 1
     ) as oldest
+    where topics.is_found
     union all
-    select free_topics.topic, oldest.free_at
+    select lane.topic, oldest.available_at, oldest.id
+    from unnest($1::text[], $2::bigint[], $3::uuid[]) as lane (topic, due_us, id)
+    cross join lateral (
+        select o.available_at, o.id
+        from only {table} as o
+        where o.topic = lane.topic
+            and o.state in ('pending', 'processing')
+            and (o.available_at, o.id) >= {lane_start}
+            and o.available_at <= now() + interval '1 second'
+        order by o.available_at, o.id
+        limit 1
+    ) as oldest
+    union all
+    select free_topics.topic, oldest.free_at, null
     from free_topics
     cross join lateral (
         select k.free_at
@@ -68,12 +90,14 @@ due as (
         order by k.free_at
         limit 1
     ) as oldest
+    union all
+    select null, null, null
 )
 select
-    due.topic,
-    -- A timestamp may lie further ahead than an interval can say.
-    (extract(epoch from now() - least(greatest(min(due.since), 'epoch'), now() + interval '1 year')) * 1000)::bigint as oldest_due_ms
+    convert_to(due.topic, 'UTF8') as topic,
+    -- A timestamp may be infinite.
+    (extract(epoch from least(greatest(due.since, 'epoch'), now() + interval '1 year')) * 1000000)::bigint as due_us,
+    due.id,
+    (extract(epoch from now()) * 1000000)::bigint as now_us,
+    (select c.paused_at from {control} as c where c.topic = due.topic and c.key = '') is not null as is_paused
 from due
-where not exists (select from {control} as c where c.topic = due.topic and c.key = '' and c.paused_at is not null)
-group by due.topic
-order by min(due.since), due.topic

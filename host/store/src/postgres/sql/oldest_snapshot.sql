@@ -1,35 +1,41 @@
 -- The holder of the oldest snapshot that vacuum must respect in this database: until the snapshot ends, dead rows of a
--- queue stay and slow every claim down. A holder is a session, a prepared transaction or a replication slot; its age is
--- null if it cannot be known. A session that has written and sits idle in its transaction has no snapshot any more, but
--- holds vacuum back by its transaction's id. If several hold vacuum back equally, the one that began first is returned.
-select holder, age_s, query
+-- queue stay. A holder is a session, a standby, a prepared transaction or a replication slot. A session that has written and
+-- sits idle in its transaction has no snapshot any more, but holds vacuum back by its transaction's id. If several hold vacuum
+-- back equally, the one that began first is returned.
+-- Standbys and slots have no start time, and this role may not see that of a session. Such a holder's name includes its
+-- transaction, so a relay can tell for how long that has not changed.
+select
+    oldest.holder || case when oldest.age_s is null then ', since transaction ' || oldest.xid else '' end as holder,
+    coalesce(oldest.age_s, {snapshot_age}) as age_s,
+    oldest.query
 from (
-    select
-        'pid ' || pid || coalesce(' (' || nullif(application_name, '') || ')', '') || coalesce(', ' || state, '') as holder,
-        extract(epoch from clock_timestamp() - xact_start)::float8 as age_s,
-        nullif(query, '<insufficient privilege>') as query,
-        greatest(age(backend_xmin), age(backend_xid)) as xids
-    from pg_stat_activity
-    where (backend_xmin is not null or backend_xid is not null)
-        and pid <> pg_backend_pid()
-        -- Autovacuum's own workers have no user, and are left out. Their backend_type would tell them too, but it is
-        -- null for every session of another role if this role may not see it.
-        and usesysid is not null
-        -- Sessions that vacuum, as relays do, are left out: vacuums do not hold each other back.
-        and pid not in (select v.pid from pg_stat_progress_vacuum as v)
-        and (datname = current_database() or datname is null)
-    union all
-    select
-        'the prepared transaction ' || quote_literal(gid),
-        extract(epoch from clock_timestamp() - prepared)::float8,
-        null,
-        age(transaction)
-    from pg_prepared_xacts
-    where database = current_database()
-    union all
-    select 'the replication slot ' || quote_literal(slot_name), null, null, age(xmin)
-    from pg_replication_slots
-    where xmin is not null
-) as holders
-order by xids desc, age_s desc nulls last
-limit 1
+    select holders.*, age(holders.xid) as xids
+    from (
+        select
+            case when datname is null then 'the standby with pid ' else 'pid ' end
+                || pid || coalesce(' (' || nullif(application_name, '') || ')', '') || coalesce(', ' || state, '') as holder,
+            extract(epoch from clock_timestamp() - xact_start)::float8 as age_s,
+            nullif(query, '<insufficient privilege>') as query,
+            case when backend_xmin is null or age(backend_xid) > age(backend_xmin) then backend_xid else backend_xmin end as xid
+        from pg_stat_activity
+        where (backend_xmin is not null or backend_xid is not null)
+            and pid <> pg_backend_pid()
+            -- Autovacuum's own workers have no user, and are left out. Their backend_type would tell them too, but it is
+            -- null for every session of another role if this role may not see it.
+            and usesysid is not null
+            -- Sessions that vacuum, as relays do, are left out: vacuums do not hold each other back.
+            and pid not in (select v.pid from pg_stat_progress_vacuum as v)
+            -- A standby that is up to date holds nothing back.
+            and (datname = current_database() or datname is null and age(backend_xmin) > 0)
+        union all
+        select 'the prepared transaction ' || quote_literal(gid), extract(epoch from clock_timestamp() - prepared)::float8, null, transaction
+        from pg_prepared_xacts
+        where database = current_database()
+        union all
+        select 'the replication slot ' || quote_literal(slot_name), null, null, xmin
+        from pg_replication_slots
+        where age(xmin) > 0
+    ) as holders
+    order by xids desc, age_s desc nulls last
+    limit 1
+) as oldest

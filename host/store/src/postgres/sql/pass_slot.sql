@@ -35,6 +35,6 @@ turn as materialized (
 ),
 let_go as (
     update {table} as m
-    set state = 'pending'
+    set state = 'pending', available_at = greatest(m.available_at, now())
     where m.id = any (array(select next.id from next where next.state = 'held'))
 )

@@ -1,12 +1,13 @@
 -- The keys of these topics that have something due or are free, each beside the messages that tell whose turn it is: $1
 -- topics, $2 due messages to look at per topic, $3 free keys per topic, $4 whether to read keys whose turn a message
--- has, $5 held messages per key, $6 whether only first attempts count as due. Keys that are missing for due messages are
--- added; their rows have no place yet, and the next statement sees them.
+-- has, $5 held messages per key, $6 whether only first attempts count as due, $7 and $8 the position to start at. Keys that
+-- are missing for due messages are added; their rows have no place yet, and the next statement sees them.
 --
 -- Each key and message is looked up by itself: the planner expects one or two rows in each of these lists, and would
 -- otherwise join all of them with each other.
 with lane as materialized (
-    select asked.topic, asked.number - 1 as number from unnest($1::text[]) with ordinality as asked (topic, number)
+    select asked.topic, asked.due_us, asked.id, asked.number - 1 as number
+    from unnest($1::text[], $7::bigint[], $8::uuid[]) with ordinality as asked (topic, due_us, id, number)
 ),
 due as materialized (
     select
@@ -18,6 +19,7 @@ due as materialized (
         from {table} as d
         where d.topic = lane.topic
             and d.state in ('pending', 'processing')
+            and (d.available_at, d.id) >= {lane_start}
             and d.available_at <= now()
             and (not $6 or {is_first_attempt})
         order by d.available_at, d.id

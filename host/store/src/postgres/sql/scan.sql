@@ -1,7 +1,8 @@
 -- Examines the first messages of a scope. Returns id, place and "matches" for the matches, for the window's last row
 -- and for the one behind it: $1 window, $2 most matches, $3 the scope is all states, $4 states, $5 and $6 least and
 -- greatest id, $7 and $8 since (null: any time) and until, $9 topics, $10 keys, $11 reasons, $12 headers, $13 text, $14 end
--- of the id, $15 only failed ones, $16 only those due later, $17 the replacements of needle.rs.
+-- of the id, $15 only failed ones, $16 only those due later, $17 the replacements of needle.rs, $18 whether to find delivered
+-- messages by their key.
 -- Each branch of the scope repeats the condition of its index. Payloads are compared outside, in the window alone.
 select e.id, e.place, e.matches, e.tid
 from (
@@ -45,7 +46,8 @@ from (
                 or 'dead' = any ($4) and s.state = 'dead'
                     and ($7 is null or s.dead_at >= to_timestamp($7 / 1e3) and s.dead_at < to_timestamp($8 / 1e3))
                 or 'delivered' = any ($4) and s.state = 'delivered'
-                    and s.delivered_at >= to_timestamp($7 / 1e3) and s.delivered_at < to_timestamp($8 / 1e3)
+                    and (not $18 or s.key = any ($10) and s.key is not null)
+                    and ($7 is null or s.delivered_at >= to_timestamp($7 / 1e3) and s.delivered_at < to_timestamp($8 / 1e3))
             )
         order by s.id {direction}
         limit $1 + 1

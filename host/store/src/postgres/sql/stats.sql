@@ -1,46 +1,21 @@
--- The numbers of each topic. Undelivered messages are in small indexes and are counted. Delivered ones are most of the
--- table, by the million: the latest 20,000 are counted, and if there are more, a fixed sample of 16 MiB of the table's
--- pages stands for all.
+-- The numbers of each topic: $1 as in unfinished.sql. Delivered messages are most of the table, by the million, and the latest
+-- 20,000 are counted. If there are more of them or of a topic's unfinished ones, a fixed sample of 16 MiB of the table's pages
+-- stands for all. No index has the dead letters by topic, so all are read.
 -- The last error is the one that was written last, by the times in the history.
-with latest as materialized (
+with recursive {unfinished},
+latest as materialized (
     select d.topic, count(*) as delivered
     from (select m.topic from only {table} as m where m.state = 'delivered' order by m.delivered_at desc limit 20000) as d
     group by d.topic
 ),
-sample as materialized (
-    select
-        case
-            when (select sum(latest.delivered) from latest) = 20000
-                then least(16777216 * 100.0 / pg_relation_size({table_literal}::regclass), 100)
-            else 0
-        end as percent
-),
-delivered as (
-    select d.topic, max(d.delivered) as delivered
-    from (
-        select latest.topic, latest.delivered from latest
-        union all
-        select m.topic, round(count(*) * 100 / (select sample.percent from sample))::bigint
-        from only {table} as m tablesample system ((select sample.percent from sample)) repeatable (0)
-        where m.state = 'delivered'
-        group by m.topic
-    ) as d
-    group by d.topic
-),
 undelivered as (
-    select m.id, m.topic, m.state, m.attempts, m.available_at, m.reason, m.last_error, m.history
-    from only {table} as m
-    where m.state in ('pending', 'processing')
-    union all
-    select m.id, m.topic, m.state, m.attempts, m.available_at, m.reason, m.last_error, m.history
-    from only {table} as m
-    where m.state = 'held'
+    select * from unfinished
     union all
     select m.id, m.topic, m.state, m.attempts, m.available_at, m.reason, m.last_error, m.history
     from only {table} as m
     where m.state = 'dead'
 ),
-counted as (
+counted as materialized (
     select
         m.topic,
         count(*) filter (where m.state = 'pending') as pending,
@@ -54,18 +29,50 @@ counted as (
     from undelivered as m
     group by m.topic
 ),
+sample as materialized (
+    select
+        many.is_delivered,
+        case
+            when many.is_delivered or exists (select from counted as c where greatest(c.pending + c.processing, c.held) >= $1)
+                then least(16777216 * 100.0 / pg_relation_size({table_literal}::regclass), 100)
+            else 0
+        end as percent
+    from (select coalesce(sum(latest.delivered), 0) = 20000 as is_delivered from latest) as many
+),
+sampled as materialized (
+    select
+        m.topic,
+        round(count(*) filter (where m.state = 'delivered') * 100 / (select percent from sample))::bigint as delivered,
+        round(count(*) filter (where m.state = 'pending') * 100 / (select percent from sample))::bigint as pending,
+        round(
+            count(*) filter (where m.state = 'pending' and m.attempts = 0 and m.reason is null and m.available_at > now())
+                * 100 / (select percent from sample)
+        )::bigint as scheduled,
+        round(count(*) filter (where m.state = 'held') * 100 / (select percent from sample))::bigint as held
+    from only {table} as m tablesample system ((select percent from sample)) repeatable (0)
+    group by m.topic
+),
+delivered as (
+    select d.topic, max(d.delivered) as delivered
+    from (
+        select latest.topic, latest.delivered from latest
+        union all
+        select s.topic, s.delivered from sampled as s where s.delivered > 0 and (select is_delivered from sample)
+    ) as d
+    group by d.topic
+),
 paused as (
     select c.topic, true as paused from {control} as c where c.key = '' and c.paused_at is not null
 )
 select
     -- An adopted table may allow null.
     coalesce(t.topic, '') as topic,
-    coalesce(t.pending, 0) as pending,
-    coalesce(t.scheduled, 0) as scheduled,
+    greatest(t.pending, case when t.pending + t.processing >= $1 then s.pending end, 0) as pending,
+    greatest(t.scheduled, case when t.pending + t.processing >= $1 then s.scheduled end, 0) as scheduled,
     coalesce(t.processing, 0) as processing,
-    coalesce(t.held, 0) as held,
+    greatest(t.held, case when t.held >= $1 then s.held end, 0) as held,
     coalesce(t.delivered, 0) as delivered,
-    (select sample.percent > 0 and sample.percent < 100 from sample) as delivered_is_estimate,
+    (select sample.is_delivered and sample.percent < 100 from sample) as delivered_is_estimate,
     coalesce(t.dead, 0) as dead,
     coalesce(t.discarded, 0) as discarded,
     case
@@ -94,4 +101,5 @@ select
     coalesce(t.paused, false) as paused,
     (select f.last_error from {table} as f where f.id = substr(t.failed_last, 21)::uuid) as last_error
 from (select * from counted full join delivered using (topic) full join paused using (topic)) as t
+left join sampled as s on s.topic = t.topic
 order by 1

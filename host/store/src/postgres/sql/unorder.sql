@@ -26,7 +26,7 @@ waiting as materialized (
 ),
 let_go as (
     update {table} as m
-    set state = 'pending'
+    set state = 'pending', available_at = greatest(m.available_at, now())
     where m.id = any (array(
         select o.id
         from {table} as o

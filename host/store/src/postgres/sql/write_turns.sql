@@ -3,7 +3,7 @@
 --
 -- Keys that were written since then are left for the next call, and so are locked rows: a statement that never waits
 -- for a lock cannot be part of a deadlock. If a message that was to get its turn is locked, its key gets no head, and a
--- later call looks again.
+-- later call looks again. If that lasts, the key is paused as in turns.rs.
 with decided as materialized (
     select *
     from jsonb_to_recordset($1::text::jsonb) as d (
@@ -11,10 +11,10 @@ with decided as materialized (
     )
 ),
 locked as materialized (
-    select {k.tenant}k.place, k.topic, k.key, d.head, d.turns, d.given, d.held, d.is_over
+    select {k.tenant}k.place, k.topic, k.key, k.was_free, k.free_at, k.cause, d.head, d.turns, d.given, d.held, d.is_over
     from decided as d
     cross join lateral (
-        select {l.tenant}l.ctid as place, l.topic, l.key
+        select {l.tenant}l.ctid as place, l.topic, l.key, l.head is null as was_free, l.free_at, l.cause
         from {keys} as l
         where l.ctid = d.place::tid
             and l.xmin::text = d.version
@@ -39,9 +39,10 @@ behind as materialized (
         and m.available_at <= now()
     for update skip locked
 ),
+-- A message that gets its turn is due from now, so keys take turns with each other.
 let_go as (
     update {table} as m
-    set state = 'pending'
+    set state = 'pending', available_at = greatest(m.available_at, now())
     where m.id = any (array(select g.id from given as g where g.state = 'held'))
 ),
 held as (
@@ -52,19 +53,32 @@ held as (
         lease_id = null
     where m.id = any (array(select b.id from behind as b))
 ),
+outcome as materialized (
+    select
+        l.*,
+        l.given <@ array(select g.id from given as g) as is_complete,
+        l.given && array(select g.id from given as g) or l.held && array(select b.id from behind as b) as has_moved,
+        l.was_free and l.given <> '{}' and not l.given && array(select g.id from given as g)
+            and (l.cause is not distinct from 'locked' or l.free_at < now() - interval '1 second') as is_paused
+    from locked as l
+),
 noted as (
-    insert into {keys} as k ({tenant}topic, key, head, turns, holds)
+    insert into {keys} as k ({tenant}topic, key, head, turns, free_at, cause, holds)
     select
         {l.tenant}l.topic,
         l.key,
-        case when l.given <@ array(select g.id from given as g) then l.head end,
+        case when l.is_complete then l.head end,
         array(select t.id from unnest(l.turns) as t (id) where t.id <> all (l.given) or t.id in (select g.id from given as g)),
+        case when l.is_paused then now() + case l.cause when 'locked' then interval '2 s' else interval '0.1 s' end else l.free_at end,
+        case when l.is_paused then 'locked' when l.given <> '{}' then nullif(l.cause, 'locked') else l.cause end,
         least(cardinality(l.held), 1)
-    from locked as l
+    from outcome as l
     where not l.is_over
     on conflict (topic, key{and_tenant}) do update
     set head = excluded.head,
         turns = excluded.turns,
+        free_at = excluded.free_at,
+        cause = excluded.cause,
         -- Relays of earlier versions read holds: it tells them that the key may have messages which they have not seen.
         holds = k.holds + excluded.holds
 ),
@@ -72,4 +86,4 @@ gone as (
     delete from {keys} as k
     where k.ctid = any (array(select l.place from locked as l where l.is_over))
 )
-select count(*) from locked
+select count(*) from outcome as l where l.has_moved or l.is_paused or l.given = '{}' and l.held = '{}'

@@ -11,6 +11,7 @@ from json_each(?1) as lane,
             from {table} as o
             where o.topic = lane.value ->> 'topic'
                 and o.state in ('pending', 'processing')
+                and (o.available_at, o.id) >= (lane.value ->> 'due_ms', lane.value ->> 'id')
                 and o.available_at <= (select now from clock)
                 and (not ?3 or {is_first_attempt})
             order by o.available_at, o.id

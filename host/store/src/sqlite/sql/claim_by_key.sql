@@ -18,6 +18,7 @@ where m.id in (
                     from {table} as o
                     where o.topic = lane.value ->> 'topic'
                         and o.state in ('pending', 'processing')
+                        and (o.available_at, o.id) >= (lane.value ->> 'due_ms', lane.value ->> 'id')
                         and o.available_at <= (select now from clock)
                         and o.lapses + (o.state = 'processing') <= ?5
                         and (not ?8 or {is_first_attempt})

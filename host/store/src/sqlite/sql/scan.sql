@@ -1,7 +1,8 @@
 -- Examines the first messages of a scope. Returns id, place and "matches" for the matches, for the window's last row
 -- and for the one behind it: ?1 window, ?2 most matches, ?3 the scope is all states, ?4 states, ?5 and ?6 least and
 -- greatest id, ?7 and ?8 since (null: any time) and until, ?9 topics, ?10 keys, ?11 reasons, ?12 headers, ?13 text, ?14 end
--- of the id, ?15 only failed ones, ?16 only those due later, ?17 the replacements of needle.rs.
+-- of the id, ?15 only failed ones, ?16 only those due later, ?17 the replacements of needle.rs, ?18 whether to find delivered
+-- messages by their key.
 -- Each branch of the scope repeats the condition of its index; "+" keeps the planner from the primary key.
 with states (state) as (select value from json_each(?4)),
 narrow (id, at) as (
@@ -16,7 +17,11 @@ narrow (id, at) as (
     where not ?3 and 'dead' in states and state = 'dead' and (?7 is null or dead_at between ?7 and ?8 - 1)
     union all
     select +id, rowid from {table}
-    where not ?3 and 'delivered' in states and state = 'delivered' and delivered_at between ?7 and ?8 - 1
+    where not ?3 and not ?18 and 'delivered' in states and state = 'delivered' and delivered_at between ?7 and ?8 - 1
+    union all
+    select +id, rowid from {table}
+    where ?18 and key in (select value from json_each(?10)) and key is not null and state = 'delivered'
+        and (?7 is null or +delivered_at between ?7 and ?8 - 1)
 ),
 scope (id, at) as (
     select * from (select id, rowid from {table} where ?3 and id between ?5 and ?6 order by id {direction} limit ?1 + 1)

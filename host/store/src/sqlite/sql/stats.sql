@@ -1,21 +1,53 @@
--- The numbers of each topic. Undelivered messages are found by their small indexes and counted. Delivered ones are most
--- of the table, by the million: the latest 20,000 are counted, and if there are more, a fixed sample of as many rowids
--- stands for all. The sample is not evenly spaced, since topics may come in turns. The last error is the one that was
--- written last, by the times in the history.
+-- The numbers of each topic: ?1 as in unfinished.sql. Delivered messages are most of the table, by the million, and the latest
+-- 20,000 are counted. If there are more of them or of a topic's unfinished ones, a fixed sample of as many rowids stands for all.
+-- The sample is not evenly spaced, since topics may come in turns. No index has the dead letters by topic, so all are read.
+-- The last error is the one that was written last, by the times in the history.
 with recursive clock (now) as materialized (select {now}),
+{unfinished},
+counted as materialized (
+    select
+        m.topic,
+        count(*) filter (where m.state = 'pending') as pending,
+        count(*) filter (where m.state = 'pending' and m.is_new and m.available_at > (select now from clock)) as scheduled,
+        count(*) filter (where m.state = 'processing') as processing,
+        count(*) filter (where m.state = 'held') as held,
+        count(*) filter (where m.state = 'dead') as dead,
+        count(*) filter (where m.state = 'dead' and m.reason = 'discarded') as discarded,
+        min(m.available_at) filter (where m.state in ('pending', 'processing') and m.available_at <= (select now from clock)) as oldest_due,
+        max(m.failed_last) as failed_last
+    from (
+        select
+            u.topic, u.state, u.available_at, u.reason, u.attempts = 0 and u.reason is null as is_new,
+            iif(u.last_error is null, null, printf('%020d', coalesce(json_extract(u.history, '$[#-1].at_ms'), 0)) || u.id) as failed_last
+        from (
+            select * from unfinished
+            union all
+            select id, topic, state, attempts, available_at, reason, last_error, history from {table} where state = 'dead'
+        ) as u
+    ) as m
+    group by m.topic
+),
 latest (topic, delivered) as materialized (
     select d.topic, count(*)
     from (select m.topic from {table} as m where m.state = 'delivered' order by m.delivered_at desc limit 20000) as d
     group by d.topic
 ),
+many (is_delivered, is_unfinished) as materialized (
+    select (select total(delivered) from latest) = 20000, exists (select 1 from counted where max(pending + processing, held) >= ?1)
+),
 span (first, last, step) as materialized (
     select ends.first, ends.last, max((ends.last - ends.first) / 20000, 1)
     from (
         select
-            (select m.rowid from {table} as m where m.state = 'delivered' order by m.delivered_at limit 1) as first,
+            iif(
+                many.is_unfinished,
+                (select min(m.rowid) from {table} as m),
+                (select m.rowid from {table} as m where m.state = 'delivered' order by m.delivered_at limit 1)
+            ) as first,
             (select max(m.rowid) from {table} as m) as last
+        from many
+        where many.is_delivered or many.is_unfinished
     ) as ends
-    where (select sum(latest.delivered) from latest) = 20000
 ),
 place (step_at, drawn) as (
     select span.first, 1 from span
@@ -25,75 +57,38 @@ place (step_at, drawn) as (
     cross join span
     where place.step_at + span.step <= span.last
 ),
+sampled as materialized (
+    select
+        m.topic,
+        sum(m.state = 'delivered') * span.step as delivered,
+        sum(m.state = 'pending') * span.step as pending,
+        sum(m.state = 'pending' and m.attempts = 0 and m.reason is null and m.available_at > (select now from clock)) * span.step as scheduled,
+        sum(m.state = 'held') * span.step as held
+    from place
+    cross join span
+    cross join {table} as m on m.rowid = place.step_at + place.drawn % span.step
+    group by m.topic
+),
 delivered (topic, delivered) as (
     select d.topic, max(d.delivered)
     from (
         select latest.topic, latest.delivered from latest
         union all
-        select m.topic, count(*) * span.step
-        from place
-        cross join span
-        cross join {table} as m on m.rowid = place.step_at + place.drawn % span.step
-        where m.state = 'delivered'
-        group by m.topic
+        select s.topic, s.delivered from sampled as s where s.delivered > 0 and (select is_delivered from many)
     ) as d
     group by d.topic
-),
-counted as (
-    select
-        part.topic,
-        sum(part.pending) as pending,
-        sum(part.scheduled) as scheduled,
-        sum(part.processing) as processing,
-        sum(part.held) as held,
-        sum(part.dead) as dead,
-        sum(part.discarded) as discarded,
-        min(part.oldest_due) as oldest_due,
-        max(part.failed_last) as failed_last
-    from (
-        select
-            m.topic,
-            count(*) filter (where m.state = 'pending') as pending,
-            count(*) filter (
-                where m.state = 'pending' and m.attempts = 0 and m.reason is null and m.available_at > (select now from clock)
-            ) as scheduled,
-            count(*) filter (where m.state = 'processing') as processing,
-            0 as held,
-            0 as dead,
-            0 as discarded,
-            min(m.available_at) filter (where m.available_at <= (select now from clock)) as oldest_due,
-            max(printf('%020d', coalesce(json_extract(m.history, '$[#-1].at_ms'), 0)) || m.id) filter (where m.last_error is not null) as failed_last
-        from {table} as m
-        where m.state in ('pending', 'processing')
-        group by m.topic
-        union all
-        select
-            m.topic, 0, 0, 0, count(*), 0, 0, null,
-            max(printf('%020d', coalesce(json_extract(m.history, '$[#-1].at_ms'), 0)) || m.id) filter (where m.last_error is not null)
-        from {table} as m
-        where m.state = 'held'
-        group by m.topic
-        union all
-        select
-            m.topic, 0, 0, 0, 0, count(*), count(*) filter (where m.reason = 'discarded'), null,
-            max(printf('%020d', coalesce(json_extract(m.history, '$[#-1].at_ms'), 0)) || m.id) filter (where m.last_error is not null)
-        from {table} as m
-        where m.state = 'dead'
-        group by m.topic
-    ) as part
-    group by part.topic
 ),
 paused as (
     select c.topic, true as paused from {control} as c where c.key = '' and c.paused_at is not null
 )
 select
     t.topic,
-    coalesce(t.pending, 0) as pending,
-    coalesce(t.scheduled, 0) as scheduled,
+    max(coalesce(t.pending, 0), iif(t.pending + t.processing >= ?1, coalesce(s.pending, 0), 0)) as pending,
+    max(coalesce(t.scheduled, 0), iif(t.pending + t.processing >= ?1, coalesce(s.scheduled, 0), 0)) as scheduled,
     coalesce(t.processing, 0) as processing,
-    coalesce(t.held, 0) as held,
+    max(coalesce(t.held, 0), iif(t.held >= ?1, coalesce(s.held, 0), 0)) as held,
     coalesce(t.delivered, 0) as delivered,
-    coalesce((select span.step > 1 from span), false) as delivered_is_estimate,
+    coalesce((select span.step > 1 and many.is_delivered from span, many), false) as delivered_is_estimate,
     coalesce(t.dead, 0) as dead,
     coalesce(t.discarded, 0) as discarded,
     (select now from clock) - max(t.oldest_due, 0) as oldest_due_ms,
@@ -118,4 +113,5 @@ select
     coalesce(t.paused, false) as paused,
     (select f.last_error from {table} as f where f.id = substr(t.failed_last, 21)) as last_error
 from (select * from counted full join delivered using (topic) full join paused using (topic)) as t
+left join sampled as s on s.topic = t.topic
 order by 1

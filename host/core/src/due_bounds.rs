@@ -1,0 +1,183 @@
+//! Decides where polls and claims start to read a topic's due messages.
+//!
+//! While any session holds a snapshot, each delivered message leaves dead entries at the start of the index of due messages.
+//! So reading starts at the oldest message that the last poll found. That alone would strand messages, since a transaction
+//! may commit late, a row may be locked, and a producer can write any time. Polls therefore look back a little, some look
+//! back further, and *sweeps* read everything. While sweeps are cheap, every poll is one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use uuid::Uuid;
+
+use crate::MessageId;
+use crate::failure::Position;
+
+/// How long before their predecessor the polls of each [`Depth`] but the sweep start. Microseconds.
+const LOOK_BACK_US: [i64; 2] = [1_000_000, 15_000_000];
+/// The deeper polls are spaced by this multiple of their cost, within these bounds.
+const SPACING: u32 = 100;
+const FAR_EVERY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
+pub const SWEEP_EVERY_MAX: Duration = Duration::from_secs(30);
+/// Bounds are used only if they save this much.
+const WORTHWHILE: Duration = Duration::from_millis(2);
+/// A topic gets a bound after this many claimed messages, or sooner if sweeps take this long.
+const BOUNDED_FROM: (u64, Duration) = (1000, Duration::from_millis(100));
+const TOPICS_MAX: usize = 1024;
+
+/// The position at which each topic is read. A topic without one is read from its start.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Starts(pub BTreeMap<Arc<str>, Position>);
+
+impl Starts {
+    /// It precedes every message, also those that are due before 1970.
+    pub const FIRST: Position = at(0);
+
+    pub fn of(&self, topic: &str) -> Position {
+        self.0.get(topic).copied().unwrap_or(Starts::FIRST)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Depth {
+    Near,
+    Far,
+    Sweep,
+}
+
+/// What a poll reads. Unless it is a sweep, it may leave out messages of these topics that are due in more than a second.
+#[derive(Clone, Debug)]
+pub struct Poll {
+    depth: Depth,
+    pub starts: Starts,
+}
+
+impl Poll {
+    pub fn sweep() -> Poll {
+        Poll { depth: Depth::Sweep, starts: Starts::default() }
+    }
+
+    pub fn is_sweep(&self) -> bool {
+        self.depth == Depth::Sweep
+    }
+}
+
+/// The result of a poll.
+#[derive(Clone, Debug)]
+pub struct Polled<'a> {
+    /// The first unfinished message of each topic, including the paused ones.
+    pub oldest: &'a Starts,
+    /// The database's clock. Microseconds since the epoch.
+    pub now_us: i64,
+    pub began: Instant,
+    pub took: Duration,
+}
+
+/// What one relay knows about one outbox.
+#[derive(Debug, Default)]
+pub struct DueBounds {
+    topics: BTreeMap<Arc<str>, Topic>,
+    /// The durations of the last sweeps and near polls. Only the least counts, since any one may have been delayed.
+    sweeps: [Duration; 3],
+    near_polls: [Duration; 2],
+    swept_at: Option<Instant>,
+    far_at: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Topic {
+    claimed: u64,
+    start: Position,
+    /// The database's time at the last poll that was at least near, and at least far.
+    seen_us: [i64; 2],
+    /// A claim has had the chance to take the message at `start`.
+    was_offered: bool,
+}
+
+impl DueBounds {
+    /// Returns the next poll.
+    pub fn plan(&self, now: Instant) -> Poll {
+        let saved = least(&self.sweeps).saturating_sub(least(&self.near_polls));
+        let is_time = self.swept_at.is_none_or(|at| now >= at + (SPACING * saved).min(SWEEP_EVERY_MAX));
+        if saved < WORTHWHILE || is_time || self.bounded().next().is_none() {
+            return Poll::sweep();
+        }
+        let depth = if self.far_at.is_none_or(|at| now >= at) { Depth::Far } else { Depth::Near };
+        let start = |topic: &Topic| topic.start.min(at(topic.seen_us[depth as usize] - LOOK_BACK_US[depth as usize]));
+        let starts = self.bounded().map(|(name, topic)| (name.clone(), start(topic).max(Starts::FIRST)));
+        Poll { depth, starts: Starts(starts.collect()) }
+    }
+
+    pub fn polled(&mut self, poll: &Poll, Polled { oldest, now_us, began, took }: Polled<'_>) {
+        match poll.depth {
+            Depth::Near => push(&mut self.near_polls, took),
+            Depth::Far => self.far_at = Some(began + (SPACING * took).clamp(FAR_EVERY.0, FAR_EVERY.1)),
+            Depth::Sweep => {
+                push(&mut self.sweeps, took);
+                self.swept_at = Some(began);
+                // Bounded polls that once were as slow as sweeps get another try.
+                self.near_polls = self.near_polls.map(|took| took - took / 16);
+            }
+        }
+        for (name, topic) in &mut self.topics {
+            // Another poll may have found an older message meanwhile.
+            if !poll.is_sweep() && poll.starts.0.get(name).is_none_or(|start| topic.start < *start) {
+                continue;
+            }
+            let found = oldest.0.get(name).map_or(at(now_us), |found| at(now_us).min(*found));
+            // A message that claims skip, as they do a locked one, is left to the deeper polls.
+            let is_skipped = std::mem::take(&mut topic.was_offered) && found == topic.start;
+            let next = Position { id: MessageId(Uuid::from_u128(found.id.0.as_u128().saturating_add(1))), ..found };
+            topic.start = if is_skipped { next } else { found };
+            topic.seen_us.iter_mut().take(poll.depth as usize + 1).for_each(|seen| *seen = now_us);
+        }
+    }
+
+    /// Returns where claims of these topics start.
+    pub fn starts<'a>(&self, topics: impl Iterator<Item = &'a Arc<str>>) -> Starts {
+        let start =
+            |name: &Arc<str>| Some((name.clone(), self.topics.get(name).filter(|topic| self.is_bounded(topic))?.start));
+        Starts(topics.filter_map(start).collect())
+    }
+
+    /// Counts a topic's claimed messages. `takes_any` is false if the claim was for certain messages only.
+    pub fn claimed(&mut self, name: &Arc<str>, count: u32, takes_any: bool) {
+        if !self.topics.contains_key(name) {
+            if self.topics.len() >= TOPICS_MAX {
+                self.topics.retain(|_, topic| topic.claimed >= BOUNDED_FROM.0);
+            }
+            if count > 0 && self.topics.len() < TOPICS_MAX {
+                self.topics.insert(
+                    name.clone(),
+                    Topic { claimed: 0, start: Starts::FIRST, seen_us: [0; 2], was_offered: false },
+                );
+            }
+        }
+        if let Some(topic) = self.topics.get_mut(name) {
+            topic.claimed += u64::from(count);
+            topic.was_offered |= takes_any;
+        }
+    }
+
+    fn bounded(&self) -> impl Iterator<Item = (&Arc<str>, &Topic)> {
+        self.topics.iter().filter(|(_, topic)| self.is_bounded(topic))
+    }
+
+    fn is_bounded(&self, topic: &Topic) -> bool {
+        least(&self.sweeps) >= if topic.claimed >= BOUNDED_FROM.0 { WORTHWHILE } else { BOUNDED_FROM.1 }
+    }
+}
+
+const fn at(due_us: i64) -> Position {
+    Position { due_us, id: MessageId(Uuid::nil()) }
+}
+
+fn least(durations: &[Duration]) -> Duration {
+    durations.iter().copied().min().unwrap_or_default()
+}
+
+fn push(durations: &mut [Duration], latest: Duration) {
+    durations.rotate_right(1);
+    durations[0] = latest;
+}

@@ -1,0 +1,243 @@
+//! A wrapper around [`Handlers`] that observes each plugin's calls. It sets the automatic concurrency, and notices when a
+//! fixed one is the bottleneck.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use metrics::gauge;
+use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, PluginConcurrency, Route};
+use outboxd_base::schedule::Schedule;
+use outboxd_core::concurrency::{CONCURRENCY_START, CallEnd, Concurrency, Headroom, Restraint, Started};
+use outboxd_core::failure::{Contacts, Past};
+use outboxd_core::{Claim, CopyTopic, Outcome, Reason, Routing, Target};
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+
+use crate::delivery::RelayOptions;
+
+/// No plugin grows into this many of the relay's slots, which are for those that start to work.
+const RESERVED: usize = 4 * CONCURRENCY_START;
+/// Shorter calls are limited by the CPU, not by their number.
+const WAITING_CALL: Duration = Duration::from_millis(20);
+/// A fixed limit counts as the bottleneck for this long after it was reached.
+const FULL_FOR: Duration = Duration::from_secs(5);
+/// A reload may give a plugin a concurrency of its own, which is noticed within this time.
+const RECHECK_EVERY: Duration = Duration::from_secs(1);
+const EXPORT_EVERY: Duration = Duration::from_secs(5);
+
+pub struct ObservedHandlers(Arc<Shared>);
+
+struct Shared {
+    inner: Arc<dyn Handlers>,
+    is_automatic: bool,
+    calls_max: usize,
+    memory_budget: u64,
+    running: AtomicUsize,
+    /// It is locked before a plugin's state.
+    plugins: Mutex<BTreeMap<Arc<str>, Arc<Mutex<Plugin>>>>,
+}
+
+struct Plugin {
+    concurrency: Concurrency,
+    /// The concurrency of its route, unless that is automatic.
+    fixed: Option<usize>,
+    may_scale: bool,
+    checked_at: Option<Instant>,
+    instance_bytes: u64,
+    /// When a call last ended while a fixed limit was reached.
+    full: Option<(Instant, Restraint)>,
+}
+
+impl ObservedHandlers {
+    /// No plugin's concurrency grows beyond what fits into `memory_budget` bytes together with the others.
+    pub fn new(inner: Arc<dyn Handlers>, options: &RelayOptions, memory_budget: u64) -> Self {
+        let (is_automatic, calls_max, (running, plugins)) =
+            (options.is_automatic(), options.calls_max(), Default::default());
+        ObservedHandlers(Arc::new(Shared { inner, is_automatic, calls_max, memory_budget, running, plugins }))
+    }
+}
+
+impl Handlers for ObservedHandlers {
+    fn route(&self, topic: &str) -> Option<Route> {
+        let (shared, now) = (&self.0, now());
+        let route = shared.inner.route(topic)?;
+        if route.batch.is_some() {
+            return Some(route);
+        }
+        let state = shared.plugins.lock().entry(route.plugin.clone()).or_insert_with(|| Plugin::new(now)).clone();
+        let mut plugin = state.lock();
+        if shared.is_automatic && plugin.checked_at.is_none_or(|at| now >= at + RECHECK_EVERY) {
+            (plugin.may_scale, plugin.checked_at) = (shared.inner.scaling(&route.plugin).is_some(), Some(now));
+        }
+        // A plugin that exhausts its CPU or memory has a lower one.
+        plugin.fixed = Some(route.concurrency).filter(|fixed| !plugin.may_scale || *fixed != CONCURRENCY_START);
+        let concurrency = plugin.limit(now);
+        drop(plugin);
+        let handler =
+            ObservedHandler { inner: route.handler, name: route.plugin.clone(), state, shared: shared.clone() };
+        Some(Route { handler: Arc::new(handler), concurrency, ..route })
+    }
+
+    fn plugins(&self) -> usize {
+        self.0.inner.plugins()
+    }
+
+    fn digest(&self, topic: &str) -> Option<Arc<str>> {
+        self.0.inner.digest(topic)
+    }
+
+    fn dead_letter_topics(&self, topic: &str) -> Vec<String> {
+        self.0.inner.dead_letter_topics(topic)
+    }
+
+    fn schedules(&self) -> Vec<Schedule> {
+        self.0.inner.schedules()
+    }
+
+    fn routing(&self) -> Vec<Routing> {
+        self.0.inner.routing()
+    }
+
+    fn concurrency(&self) -> Vec<PluginConcurrency> {
+        let now = now();
+        let status = |(name, state): (&Arc<str>, &Arc<Mutex<Plugin>>)| {
+            let mut plugin = state.lock();
+            let (limit, is_automatic) = (plugin.limit(now), plugin.fixed.is_none());
+            let full = plugin.full.filter(|(at, _)| now < *at + FULL_FOR).map(|(_, restraint)| restraint);
+            let restraint =
+                if is_automatic { plugin.concurrency.restraint() } else { full.unwrap_or(Restraint::Demand) };
+            PluginConcurrency { plugin: name.clone(), limit, is_automatic, restraint }
+        };
+        self.0.plugins.lock().iter().map(status).collect()
+    }
+}
+
+impl Plugin {
+    fn new(now: Instant) -> Arc<Mutex<Plugin>> {
+        let concurrency = Concurrency::new(now);
+        Arc::new(Mutex::new(Plugin {
+            concurrency,
+            fixed: None,
+            may_scale: false,
+            checked_at: None,
+            instance_bytes: 0,
+            full: None,
+        }))
+    }
+
+    fn limit(&mut self, now: Instant) -> usize {
+        self.fixed.unwrap_or_else(|| self.concurrency.limit(now))
+    }
+}
+
+struct ObservedHandler {
+    inner: Arc<dyn Handler>,
+    name: Arc<str>,
+    state: Arc<Mutex<Plugin>>,
+    shared: Arc<Shared>,
+}
+
+/// A call in flight, until it is dropped.
+struct Call<'a> {
+    handler: &'a ObservedHandler,
+    started: Started,
+    end: CallEnd,
+}
+
+#[async_trait]
+impl Handler for ObservedHandler {
+    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
+        self.attempt(claim, &Past::default(), call).await.0
+    }
+
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, control: CallControl) -> (Handled, Contacts) {
+        self.shared.running.fetch_add(1, Relaxed);
+        let started = self.state.lock().concurrency.start(now(), past.is_retry, claim.lapses > 0);
+        let mut call = Call { handler: self, started, end: CallEnd::Other };
+        let (handled, contacts) = self.inner.attempt(claim, past, control).await;
+        call.end = end_of(&handled, &claim.message.topic, started);
+        (handled, contacts)
+    }
+
+    fn threads(&self) -> Option<Handle> {
+        self.inner.threads()
+    }
+}
+
+impl Drop for Call<'_> {
+    fn drop(&mut self) {
+        let (ObservedHandler { name, state, shared, .. }, now) = (self.handler, now());
+        let all_running = shared.running.fetch_sub(1, Relaxed);
+        let mut plugin = state.lock();
+        let running = plugin.concurrency.running();
+        let is_time = plugin.concurrency.end(now, self.started, self.end);
+        match plugin.fixed {
+            Some(_) if now < self.started.at + WAITING_CALL => {}
+            Some(fixed) if running >= fixed => plugin.full = Some((now, Restraint::PluginSetting)),
+            // Each idle plugin has a slot reserved.
+            Some(_) if all_running + shared.inner.plugins() > shared.calls_max => {
+                plugin.full = Some((now, Restraint::RelaySetting))
+            }
+            None if is_time => {
+                drop(plugin);
+                shared.adjust(name, state, now);
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Shared {
+    fn adjust(&self, name: &str, state: &Mutex<Plugin>, now: Instant) {
+        let Some(scaling) = self.inner.scaling(name) else { return };
+        let (plugins, mut slots, mut memory) = (self.plugins.lock(), self.calls_max - RESERVED, self.memory_budget);
+        for (_, other) in plugins.iter().filter(|(other, _)| ***other != *name) {
+            let mut other = other.lock();
+            let used = if other.concurrency.running() > 0 {
+                other.limit(now)
+            } else {
+                other.limit(now).saturating_sub(CONCURRENCY_START)
+            };
+            (slots, memory) = (slots.saturating_sub(used), memory.saturating_sub(used as u64 * other.instance_bytes));
+        }
+        let instances = usize::try_from(memory / scaling.instance_bytes.max(1)).unwrap_or(usize::MAX);
+        let mut plugin = state.lock();
+        plugin.instance_bytes = scaling.instance_bytes;
+        plugin.concurrency.adjust(now, Headroom { slots, instances, deadline: scaling.deadline });
+    }
+}
+
+fn end_of(handled: &Handled, topic: &str, started: Started) -> CallEnd {
+    /// A request that got no response after this long has timed out, or was about to.
+    const SILENT: Duration = Duration::from_secs(2);
+    match (&handled.outcome, handled.http_status) {
+        (Outcome::Success, _) => CallEnd::Success,
+        // One customer's server says nothing about the others, and has a limit of its own.
+        (_, Some(429 | 503)) if !CopyTopic::is_for_endpoints(topic) => CallEnd::Refused,
+        (Outcome::Fault { reason: Reason::Deadline, .. }, _) => CallEnd::TimedOut,
+        (_, None) if handled.target == Target::Failed && now() >= started.at + SILENT => CallEnd::TimedOut,
+        _ => CallEnd::Other,
+    }
+}
+
+/// It is virtual in a simulation.
+fn now() -> Instant {
+    tokio::time::Instant::now().into_std()
+}
+
+/// Exports each plugin's limit, and what holds it there, until `end` is cancelled.
+pub async fn export_until(handlers: Arc<dyn Handlers>, end: CancellationToken) {
+    let mut exported = BTreeMap::new();
+    while end.run_until_cancelled(tokio::time::sleep(EXPORT_EVERY)).await.is_some() {
+        for PluginConcurrency { plugin, limit, restraint, .. } in handlers.concurrency() {
+            let cause = |restraint: Restraint| gauge!("outboxd_plugin_concurrency_cause", "plugin" => plugin.to_string(), "cause" => restraint.as_str());
+            exported.insert(plugin.clone(), restraint).into_iter().for_each(|before| cause(before).set(0));
+            cause(restraint).set(1);
+            gauge!("outboxd_plugin_concurrency", "plugin" => plugin.to_string()).set(limit as f64);
+        }
+    }
+}

@@ -1,0 +1,13 @@
+-- The part of due_topics.sql for topic ?1, from start.sql ?2 until a second from now: each claim leaves a dead entry at the end
+-- of its lease.
+union all
+(
+    select m.topic, m.available_at, m.id
+    from {table} as m force index (due)
+    where m.topic = ?1
+        and m.phase = _binary 'live'
+        and (?2)
+        and m.available_at <= utc_timestamp(6) + interval 1 second
+    order by m.topic, m.phase, m.available_at, m.id
+    limit 1
+)

@@ -1,0 +1,53 @@
+-- The messages that wait or are in flight: of each topic, at most ?1 that are due, as many that are due later, and as many that are
+-- held. The scans jump from topic to topic in the indexes. SQLite has no LATERAL, so the rowids come as JSON arrays.
+live_topics (topic) as (
+    select min(m.topic) from {table} as m where m.state in ('pending', 'processing')
+    union all
+    select (select min(m.topic) from {table} as m where m.state in ('pending', 'processing') and m.topic > t.topic)
+    from live_topics as t
+    where t.topic is not null
+),
+held_topics (topic) as (
+    select min(m.topic) from {table} as m where m.state = 'held'
+    union all
+    select (select min(m.topic) from {table} as m where m.state = 'held' and m.topic > t.topic)
+    from held_topics as t
+    where t.topic is not null
+),
+unfinished_rows (list) as materialized (
+    select (
+        select json_group_array(rowid)
+        from (
+            select m.rowid
+            from {table} as m
+            where m.topic = t.topic and m.state in ('pending', 'processing') and m.available_at <= (select now from clock)
+            order by m.available_at
+            limit coalesce(?1, -1)
+        )
+    )
+    from live_topics as t
+    union all
+    select (
+        select json_group_array(rowid)
+        from (
+            select m.rowid
+            from {table} as m
+            where m.topic = t.topic and m.state in ('pending', 'processing') and m.available_at > (select now from clock)
+            order by m.available_at
+            limit coalesce(?1, -1)
+        )
+    )
+    from live_topics as t
+    union all
+    select (
+        select json_group_array(rowid)
+        from (select m.rowid from {table} as m where m.topic = t.topic and m.state = 'held' limit coalesce(?1, -1))
+    )
+    from held_topics as t
+),
+unfinished as (
+    select m.id, m.topic, m.state, m.attempts, m.available_at, m.reason, m.last_error, m.history
+    from unfinished_rows as r
+    cross join json_each(r.list) as one
+    cross join {table} as m on m.rowid = one.value
+)

@@ -1,0 +1,83 @@
+//! Polls and claims under an open snapshot, against a model of the index. No message is stranded behind a bound.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use outboxd_core::MessageId;
+use outboxd_core::due_bounds::{DueBounds, Polled, SWEEP_EVERY_MAX, Starts};
+use outboxd_core::failure::Position;
+use uuid::Uuid;
+
+const STEP: Duration = Duration::from_millis(50);
+const SECOND: Duration = Duration::from_secs(1);
+/// The database's clock at the start. Microseconds.
+const EPOCH_US: i64 = 1 << 50;
+
+#[derive(Clone, Copy, Debug)]
+struct Row {
+    /// When it is committed and no longer locked.
+    free_at: Duration,
+    /// How soon after that it must be claimed.
+    within: Duration,
+}
+
+/// Draws a message that is due at the returned position.
+fn draw(rng: &mut fastrand::Rng, now: Duration) -> (Position, Row) {
+    let (age, locked_for, within) = match rng.u8(..100) {
+        // These are committed late, or have an old `available_at`.
+        0 => (SECOND * rng.u32(1..14), Duration::ZERO, 2 * SECOND),
+        1 => (SECOND * rng.u32(14..100_000), Duration::ZERO, SWEEP_EVERY_MAX),
+        2 => (Duration::ZERO, SECOND * rng.u32(1..60), SWEEP_EVERY_MAX),
+        _ => (STEP * rng.u32(..10), Duration::ZERO, Duration::ZERO),
+    };
+    let position =
+        Position { due_us: micros(now) - age.as_micros() as i64, id: MessageId(Uuid::from_u128(rng.u128(..))) };
+    (position, Row { free_at: now + locked_for, within })
+}
+
+fn micros(time: Duration) -> i64 {
+    EPOCH_US + time.as_micros() as i64
+}
+
+/// Returns the share of polls that were sweeps.
+fn run(seed: u64, sweep_takes: Duration) -> f64 {
+    let (mut rng, mut bounds, mut rows) = (fastrand::Rng::with_seed(seed), DueBounds::default(), BTreeMap::new());
+    let (topic, began, mut sweeps): (Arc<str>, _, u32) = ("orders".into(), Instant::now(), 0);
+    let steps = 4000;
+    for step in 0..steps {
+        let now = STEP * step;
+        let count = rng.u8(..6);
+        rows.extend((0..count).map(|_| draw(&mut rng, now)));
+
+        let poll = bounds.plan(began + now);
+        let oldest = rows.range(poll.starts.of(&topic)..).next().map(|(position, _)| (topic.clone(), *position));
+        let took = if poll.is_sweep() { sweep_takes } else { Duration::from_micros(300) };
+        bounds.polled(
+            &poll,
+            Polled { oldest: &Starts(oldest.into_iter().collect()), now_us: micros(now), began: began + now, took },
+        );
+        sweeps += u32::from(poll.is_sweep());
+
+        let (start, before) = (bounds.starts([&topic].into_iter()).of(&topic), rows.len());
+        rows.retain(|position, row: &mut Row| *position < start || row.free_at > now);
+        bounds.claimed(&topic, (before - rows.len()) as u32, true);
+
+        let stranded = rows.values().find(|row| now >= row.free_at + row.within);
+        assert!(stranded.is_none(), "seed {seed}: {stranded:?} is stranded at {now:?}");
+    }
+    f64::from(sweeps) / f64::from(steps)
+}
+
+#[test]
+fn late_old_and_locked_messages_are_never_stranded_and_slow_sweeps_are_rare() {
+    crate::for_each_seed(5, |seed| {
+        assert!(run(seed, SECOND) < 0.01, "too many sweeps");
+        assert!(run(seed, Duration::from_millis(20)) < 0.15, "too many sweeps");
+    });
+}
+
+#[test]
+fn while_sweeps_are_cheap_every_poll_is_one() {
+    assert_eq!(run(0, Duration::from_micros(500)), 1.0);
+}

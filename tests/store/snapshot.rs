@@ -1,0 +1,76 @@
+//! What an open snapshot changes: where claims start to read, and who is named for holding vacuum back.
+
+use std::time::{Duration, Instant};
+
+use outboxd_core::Transition;
+use outboxd_test_support::postgres::TestPostgres;
+use outboxd_test_support::stage::PATIENCE;
+
+use crate::backend::{TOPIC, TestStore, draft, on_every_server, settlement, write};
+use crate::large::numbers;
+
+on_every_server! { a_message_before_the_bound_is_claimed_while_a_snapshot_is_open }
+
+impl TestStore {
+    /// Polls and claims as a relay does, until it has delivered `count` messages.
+    async fn deliver(&self, mut count: usize) {
+        let deadline = Instant::now() + PATIENCE;
+        while count > 0 {
+            assert!(Instant::now() < deadline, "{count} messages are stranded");
+            if self.outbox.due_topics().await.unwrap().topics.is_empty() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+                continue;
+            }
+            let claims = self.claim(200).await;
+            write(&*self.outbox, &Vec::from_iter(claims.iter().map(|claim| settlement(claim, Transition::Delivered))))
+                .await;
+            count -= claims.len();
+        }
+    }
+}
+
+async fn a_message_before_the_bound_is_claimed_while_a_snapshot_is_open(store: TestStore) {
+    let report = TestStore::beside(&store).await;
+    let begin = match store.is_mysql() {
+        true => "start transaction with consistent snapshot",
+        false => "begin isolation level repeatable read; select 1",
+    };
+    report.execute(begin).await.unwrap();
+    let fill = |count| format!("insert into outbox (topic, payload) select '{TOPIC}', '1' from {}", numbers(count));
+    // These dead entries make a sweep slow enough for bounds to be used.
+    store.execute(&format!("{}; update outbox set state = 'delivered'", fill(40_000))).await.unwrap();
+    store.execute(&fill(2000)).await.unwrap();
+    store.deliver(2000).await;
+
+    for topic in [TOPIC, "new"] {
+        let old = format!("insert into outbox (topic, payload, available_at) values ('{topic}', '1', '2001-01-01')");
+        store.execute(&old).await.unwrap();
+    }
+    store.publish_one(draft(TOPIC)).await;
+
+    assert!(store.outbox.due_topics().await.unwrap().topics.iter().any(|due| &*due.topic == "new"));
+    store.deliver(2).await;
+}
+
+#[tokio::test]
+async fn a_replication_slot_that_holds_vacuum_back_is_named_with_its_age() {
+    let primary = TestPostgres::start();
+    let store = TestStore::postgres_on(&primary).await;
+    primary.execute("select pg_create_physical_replication_slot('replica', true)");
+    let standby = primary.standby();
+    standby.execute("alter system set hot_standby_feedback = on");
+    standby.execute("alter system set primary_slot_name = 'replica'");
+    standby.execute("select pg_reload_conf()");
+    let deadline = Instant::now() + PATIENCE;
+    while store.execute("select from pg_replication_slots where xmin is not null").await.unwrap() == 0 {
+        assert!(Instant::now() < deadline, "the standby sends no feedback");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    standby.kill();
+
+    let delivered = "insert into outbox (topic, payload, state, delivered_at) values ('a', '1', 'delivered', now() - interval '1 hour')";
+    store.execute(delivered).await.unwrap();
+    let holder = store.admin.oldest_snapshot().await.unwrap().unwrap();
+
+    assert!(holder.holder.starts_with("the replication slot 'replica'") && holder.age_s >= Some(3600.0), "{holder:?}");
+}

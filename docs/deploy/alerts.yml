@@ -4,11 +4,27 @@ groups:
   - name: outboxd
     rules:
       - alert: OutboxdDown
-        expr: up{job="outboxd"} == 0
+        # A relay is known by its job, or by a metric that it has exported from startup.
+        expr: up{job="outboxd"} == 0 or up == 0 and on (job, instance) last_over_time(outboxd_settles_fenced_total[1d])
         for: 2m
         labels: { severity: page }
         annotations:
           summary: "relay {{ $labels.instance }} is down"
+          page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
+      - alert: OutboxdNoRelay
+        # A target that service discovery has removed has no `up`.
+        expr: absent(outboxd_settles_fenced_total)
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "no relay is running"
+          page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
+      - alert: OutboxdDatabaseDown
+        expr: outboxd_database_up == 0
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "relay {{ $labels.instance }} cannot reach its database; see: outboxd doctor"
           page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
       - alert: OutboxdOutboxDown
         expr: max by (outbox) (outboxd_outboxes{state="down"}) > 0
@@ -70,11 +86,16 @@ groups:
           page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
       - alert: OutboxdDeadLetters
         # A topic's counter first appears with the value 1, which increase() misses, so also alert on new series.
+        # One that was missing only because a scrape had failed is not new.
         # The other counters in this file exist from startup. A customer endpoint that is down needs no ticket.
         expr: >-
           sum by (topic) (increase(outboxd_settled_total{result="dead",topic!~".*/@endpoints"}[10m])) > 0
           or
-          sum by (topic) (outboxd_settled_total{result="dead",topic!~".*/@endpoints"} unless outboxd_settled_total{result="dead"} offset 10m) > 0
+          sum by (topic) (
+            outboxd_settled_total{result="dead",topic!~".*/@endpoints"}
+            unless outboxd_settled_total{result="dead"} offset 10m
+            unless (last_over_time(outboxd_settled_total{result="dead"}[1d] offset 10m) and on (job, instance) up offset 10m == 0)
+          ) > 0
         labels: { severity: ticket }
         annotations:
           summary: "messages of topic {{ $labels.topic }} were dead-lettered; see: outboxd messages list --state dead"

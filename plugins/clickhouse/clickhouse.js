@@ -50,13 +50,15 @@ function requireRows(start) {
  * @param {string | Uint8Array} rows
  * @param {string} token
  * @param {boolean} isBatch
+ * @param {boolean} isAlone whether to bypass asynchronous inserts
+ * @returns {void}
  */
-function send(rows, token, isBatch) {
+function send(rows, token, isBatch, isAlone = false) {
   const headers = {
     'x-clickhouse-user': settingOf('user') ?? 'default',
     'x-clickhouse-key': secret('CLICKHOUSE_KEY'),
   };
-  const answer = request('POST', target(setting('url'), insert(setting('table')), token), headers, rows);
+  const answer = request('POST', target(setting('url'), insert(setting('table'), isAlone), token), headers, rows);
 
   const code = exceptionOf(answer);
   // An insert is answered with an empty body. An exception may follow a status of 200, if the answer had begun before it.
@@ -64,7 +66,11 @@ function send(rows, token, isBatch) {
   const reason = `ClickHouse answered ${answer.status}: ${answer.text.slice(0, 300).trim()}`;
   // The other errors with code 252 mean overload, which smaller inserts would make worse.
   const isTooLarge = answer.status === 413 || (code === '252' && answer.text.includes('Too many partitions'));
-  throw ROW_IS_WRONG.has(Number(code)) || (isBatch && isTooLarge) ? cancel(reason) : retry(reason, answer.retryAfterMs);
+  // Code 32 also means that a shard has closed its connection.
+  const isWrong = ROW_IS_WRONG.has(Number(code)) && !answer.text.includes('while receiving packet from');
+  // Asynchronous inserts share a flush, and each gets its error. Only an insert of their own shows whether these rows caused it.
+  if (isWrong && !isAlone && answer.text.includes('WaitForAsyncInsert')) return send(rows, token, isBatch, true);
+  throw isWrong || (isBatch && isTooLarge) ? cancel(reason) : retry(reason, answer.retryAfterMs);
 }
 
 /**
@@ -78,8 +84,11 @@ function requireComplete({ headers }) {
   }
 }
 
-/** @param {string} table */
-function insert(table) {
+/**
+ * @param {string} table
+ * @param {boolean} isAlone
+ */
+function insert(table, isAlone) {
   const settings = {
     // ISO 8601, as JSON writers write times, beside ClickHouse's own form.
     date_time_input_format: "'best_effort'",
@@ -92,6 +101,7 @@ function insert(table) {
     // For users with `async_insert`: an answer once the row is stored, and no second row for a message that comes again.
     wait_for_async_insert: 1,
     async_insert_deduplicate: 1,
+    ...(isAlone && { async_insert: 0 }),
   };
   const list = Object.entries(settings).map(([name, value]) => `${name} = ${value}`);
   return `INSERT INTO ${table} SETTINGS ${list.join(', ')} FORMAT JSONEachRow`;

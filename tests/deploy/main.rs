@@ -1,5 +1,7 @@
 //! The files in `docs/deploy`, checked by the programs that read them.
 
+mod alerts;
+
 use std::process::Command;
 
 use outboxd_test_support::stage::Stage;

@@ -174,3 +174,16 @@ fn a_relay_exports_its_metrics_with_help_and_the_documented_labels() {
         assert!(reference.contains(&documented), "the reference lacks {documented}");
     }
 }
+
+#[test]
+fn the_guide_to_environments_ends_with_each_order_at_its_own_target() {
+    let receiver = Receiver::start();
+    let guides =
+        [include_str!("../../docs/guides/environments.md"), include_str!("../../docs/guides/personal-data.md")];
+
+    follow(&guides.concat(), &receiver, None);
+
+    let sent =
+        Vec::from_iter(receiver.received().iter().map(|request| format!("{} {}", request.json()["id"], request.path)));
+    assert_eq!(sent, ["1 /staging", "2 /production", "3 /production"]);
+}

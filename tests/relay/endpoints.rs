@@ -1,6 +1,7 @@
 //! Delivery to customer endpoints: who gets a copy, how it is signed, and what a change of the endpoint does to it.
 
 mod chaos;
+mod erase;
 mod health;
 mod hostile;
 mod repair;

@@ -16,6 +16,7 @@ mod docs;
 mod doctor;
 mod edges;
 mod endpoints;
+mod environments;
 mod error_sources;
 mod failures;
 mod fairness;

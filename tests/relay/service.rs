@@ -188,3 +188,22 @@ fn an_ignored_proxy_variable_is_reported_without_its_value() {
     assert!(findings.lines().any(|line| line.starts_with("warn") && line.contains(warning)), "{findings}");
     assert!(!findings.contains("hunter2") && !relay.log().contains("hunter2"));
 }
+
+#[test]
+fn the_start_ends_while_the_database_is_down_and_a_token_may_end_in_a_line_feed() {
+    let stage = Stage::sqlite();
+    let path = stage.path().join("notify");
+    let socket = UnixDatagram::bind(&path).expect("bound");
+    socket.set_read_timeout(Some(PATIENCE)).expect("set");
+    let down = format!("postgres:///shop?host={}", stage.path().display());
+    stage.replace_setting("admin = ", "admin_token = { env = 'TOKEN' }\nadmin = ");
+    let environment = [("NOTIFY_SOCKET", path.to_str().expect("text")), ("TOKEN", "made-up\n")];
+
+    let waiting = stage.start(&["--admin", "127.0.0.1:0", "--database", &down], &environment);
+    wait_until_told(&socket, "READY=1\nSTATUS=waiting for the database");
+    outboxd_test_support::http::wait_until(&waiting.health(), "/metrics", "outboxd_database_up 0");
+
+    let relay = stage.start(&["--admin", "127.0.0.1:0"], &environment);
+    let listed = stage.command(&["plugin", "list", "--admin", &relay.admin()]).env("TOKEN", "made-up").output();
+    assert!(listed.expect("it runs").status.success());
+}

@@ -145,6 +145,11 @@ pub trait Handlers: Send + Sync {
         Vec::new()
     }
 
+    /// Returns whether plugins are still being loaded for the first time.
+    fn is_loading(&self) -> bool {
+        false
+    }
+
     /// Returns `None` unless the relay may choose the plugin's concurrency.
     fn scaling(&self, _plugin: &str) -> Option<Scaling> {
         None

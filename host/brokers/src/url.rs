@@ -30,6 +30,7 @@ impl BrokerOptions {
         let Some((_, protocol, tls, port)) = SCHEMES.into_iter().find(|(known, ..)| *known == scheme) else {
             return Err(format!("must begin with one of {}://", SCHEMES.map(|(scheme, ..)| scheme).join("://, ")));
         };
+        let rest = &joined(scheme, rest)?;
         let (login, rest) = match rest.rsplit_once('@') {
             Some((text, rest)) => (login(text, protocol)?, rest),
             None => (Login::default(), rest),
@@ -75,6 +76,21 @@ impl BrokerOptions {
     }
 }
 
+/// Turns a list of whole URLs, as NATS's tools write it, into one with several servers.
+fn joined(scheme: &str, rest: &str) -> Result<String, String> {
+    let (separator, rest) =
+        (format!(",{scheme}://"), rest.replace(&format!(", {scheme}://"), &format!(",{scheme}://")));
+    let mut urls = rest.split(&separator);
+    let first = urls.next().unwrap_or_default();
+    let login = first.rsplit_once('@').map(|(login, _)| login);
+    urls.try_fold(first.to_owned(), |all, url| match url.rsplit_once('@') {
+        Some((other, _)) if Some(other) != login => {
+            Err("has different logins; use the same one for all servers".into())
+        }
+        found => Ok(format!("{all},{}", found.map_or(url, |(_, server)| server))),
+    })
+}
+
 fn login(text: &str, protocol: Protocol) -> Result<Login, String> {
     let part = |text: &str| (!text.is_empty()).then(|| decoded(text)).transpose();
     let (user, password) = text.split_once(':').unwrap_or((text, ""));
@@ -110,6 +126,15 @@ fn decoded(text: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_list_of_whole_urls_is_a_list_of_servers_with_one_login() {
+        let options = BrokerOptions::from_url("nats://shop:pw@a:1,nats://shop:pw@b:2, nats://c").unwrap();
+
+        assert_eq!(Vec::from_iter(options.servers.iter().map(|server| &*server.host)), ["a", "b", "c"]);
+        assert_eq!(options.login.load().user.as_deref(), Some("shop"));
+        assert!(BrokerOptions::from_url("nats://a:1@a,nats://a:2@b").unwrap_err().contains("different logins"));
+    }
 
     #[test]
     fn a_virtual_host_is_measured_as_the_broker_gets_it() {

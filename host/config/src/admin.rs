@@ -20,3 +20,10 @@ pub(super) fn prefix(reader: &Reader) -> Prefix {
     let parsed = reader.string("admin_prefix").unwrap_or_default().parse::<Prefix>();
     parsed.map_err(|why| reader.error("admin_prefix", why)).unwrap_or_default()
 }
+
+/// No header or form can send the line end that `echo` adds to a token.
+pub(super) fn without_line_end(token: SecretString) -> SecretString {
+    Some(token.expose_secret().trim_end_matches(['\r', '\n']))
+        .filter(|rest| !rest.is_empty())
+        .map_or_else(|| token.clone(), Into::into)
+}

@@ -176,8 +176,7 @@ impl Entry<'_> {
         let role_arn = setting("role_arn", "AWS_ROLE_ARN").or_else(|| self.missing("role_arn", "AWS_ROLE_ARN"));
         let session_name = setting("session_name", "AWS_ROLE_SESSION_NAME").unwrap_or_else(|| "outboxd".into());
         let sts = match setting("region", "AWS_REGION") {
-            Some(region) if region.starts_with("cn-") => format!("https://sts.{region}.amazonaws.com.cn"),
-            Some(region) => format!("https://sts.{region}.amazonaws.com"),
+            Some(region) => format!("https://sts.{region}.{}", outboxd_egress::aws_domain_of(&region)),
             None => "https://sts.amazonaws.com".into(),
         };
         let token = self.token("AWS_WEB_IDENTITY_TOKEN_FILE");

@@ -9,6 +9,7 @@ mod error;
 mod outboxes;
 #[cfg(test)]
 mod page;
+mod plugin_overrides;
 mod positive;
 pub mod print;
 mod proxy;
@@ -79,7 +80,7 @@ pub struct Config {
     pub admin_read_only_token: Option<secrecy::SecretString>,
     /// A path under which the admin address is served too, for a proxy that does not strip it. Default `/`.
     pub admin_prefix: outboxd_admin::Prefix,
-    /// Name that every page shows, for example `production`. Default: none.
+    /// Name that every page shows, for example `production`, and that a stamped outbox must have. Default: none.
     pub environment: Option<String>,
     pub migrate: MigrateMode,
     pub pooler: Pooler,

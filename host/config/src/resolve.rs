@@ -16,10 +16,11 @@ use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 
 use super::environment::Environment;
 use super::positive::{positive, positive_size};
-use super::secret::{ReadSecret, SecretFiles, secret, secret_at_hand, secret_file, secret_or_string, secrets};
+use super::secret::{ReadSecret, SecretFiles, secret, secret_at_hand, secret_file, secrets, url_by};
 use super::server_credentials::Defined;
 use super::{
-    Config, DATABASE_DEFAULT, MigrateMode, Source, admin, brokers, credentials, outboxes, proxy, sandbox, trust,
+    Config, DATABASE_DEFAULT, MigrateMode, Source, admin, brokers, credentials, outboxes, plugin_overrides, proxy,
+    sandbox, trust,
 };
 
 /// Settings from flags and `OUTBOXD_*` variables, which win over the file.
@@ -61,15 +62,17 @@ pub fn resolve(
     let plugins_from = from("plugins", overrides.plugins.as_ref().and_then(|path| path.to_str()));
     let admin_from = from("admin", overrides.admin.as_deref());
     let is_replaced = overrides.database.is_some();
-    let (database, database_from, database_file) = database(&reader, overrides.database, environment);
+    // A database that is replaced needs no value.
+    let read_url: ReadSecret = if is_replaced { secret_at_hand } else { secret };
+    let (database, database_from, database_file) = database(&reader, overrides.database, environment, read_url);
     let admin = overrides.admin.or(file_admin);
     let admin = admin_address(&reader, &admin_from, admin.as_deref().unwrap_or("127.0.0.1:8787"));
     let read_secret: ReadSecret = match purpose {
         Purpose::Plugins => secret,
         Purpose::Outbox => secret_at_hand,
     };
-    let admin_token = read_secret(&reader, "admin_token", environment);
-    let admin_read_only_token = read_secret(&reader, admin::READ_ONLY_TOKEN, environment);
+    let [admin_token, admin_read_only_token] = ["admin_token", admin::READ_ONLY_TOKEN]
+        .map(|key| read_secret(&reader, key, environment).map(admin::without_line_end));
     admin::check_read_only_token(&reader, admin_read_only_token.as_ref(), admin_token.as_ref());
     if admin.is_some_and(|address| !address.ip().is_loopback()) && !reader.has("admin_token") {
         reader.error(
@@ -83,7 +86,8 @@ pub fn resolve(
     let ceiling = sandbox::ceiling(&sandbox_section);
     let roots = sandbox::roots(&sandbox_section);
     let proxies = Arc::new(proxy::proxies(&reader.section("proxy"), environment, read_secret));
-    let secrets = secrets(&reader.section("secrets"), environment, read_secret);
+    let secrets = secrets(&reader.section("secrets"), environment, read_secret)
+        .with_overrides(plugin_overrides::overrides(&reader.section("plugin"), environment, read_secret));
     let secret_files = SecretFiles::of(&reader, &secrets, admin_token.clone(), admin_read_only_token.clone());
     let context = credentials::Context { environment, read_secret, must_be_complete: purpose == Purpose::Plugins };
     let credentials_section = reader.section("credentials");
@@ -122,7 +126,7 @@ pub fn resolve(
             Some("transaction") => Pooler::Transaction,
             _ => Pooler::None,
         },
-        listen_database: secret_or_string(&reader, "listen_database", environment),
+        listen_database: url_by(read_url, &reader, "listen_database", environment),
         listen_database_file: secret_file(&reader, "listen_database"),
         sqlite_synchronous: match reader.word("sqlite_synchronous", &["full", "normal"]) {
             Some("normal") => SqliteSynchronous::Normal,
@@ -165,8 +169,13 @@ pub fn resolve(
 }
 
 /// Finds the database and its origin. `DATABASE_URL` wins over the file, but not over a flag or its variable.
-fn database(reader: &Reader, given: Option<String>, environment: &Environment) -> (String, Source, Option<PathBuf>) {
-    let file = secret_or_string(reader, "database", environment);
+fn database(
+    reader: &Reader,
+    given: Option<String>,
+    environment: &Environment,
+    read: ReadSecret,
+) -> (String, Source, Option<PathBuf>) {
+    let file = url_by(read, reader, "database", environment);
     let variable = environment.get("DATABASE_URL").filter(|url| !url.is_empty());
     if let (None, Some(url)) = (&given, variable) {
         return (url, Source::variable("DATABASE_URL"), None);

@@ -73,8 +73,12 @@ pub(super) fn secret_file(reader: &Reader, key: &str) -> Option<PathBuf> {
 
 /// Reads a URL as a string, or, since it may hold a password, from `{ env = "…" }` or `{ file = "…" }`.
 pub(super) fn secret_or_string(reader: &Reader, key: &str, environment: &Environment) -> Option<String> {
+    url_by(secret, reader, key, environment)
+}
+
+pub(super) fn url_by(read: ReadSecret, reader: &Reader, key: &str, environment: &Environment) -> Option<String> {
     if reader.is_table(key) {
-        return secret(reader, key, environment).map(|url: SecretString| url.expose_secret().to_owned());
+        return read(reader, key, environment).map(|url| url.expose_secret().trim_end_matches(['\r', '\n']).to_owned());
     }
     reader.string(key)
 }
@@ -88,7 +92,7 @@ pub(super) fn secrets(reader: &Reader, environment: &Environment, read: ReadSecr
         let secret = read(reader, &name, environment)?;
         Some((name, secret.expose_secret().to_owned()))
     };
-    reader.keys().into_iter().filter_map(value).collect()
+    Secrets::from_iter(reader.keys().into_iter().filter_map(value)).declaring(reader.keys())
 }
 
 /// Adds the path of `key = { file = "…" }` to a secret that was read from `key`.

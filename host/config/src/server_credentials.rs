@@ -62,7 +62,7 @@ impl Defined<'_> {
         let (name, kind) = credential?;
         let region =
             region.or_else(|| aws_region_of(&options.servers.first()?.host).map(str::to_owned)).filter(|_| is_msk);
-        let login = options.login.load();
+        let (login, is_google) = (options.login.load(), self.section.section(&name).has("google"));
         if kind != Kind::Bearer && !is_msk {
             let kinds = if is_kafka { "an OAuth2, Google, bearer or AWS" } else { "an OAuth2, Google or bearer" };
             reader.error("credential", format!("{name:?} must be {kinds} credential"));
@@ -70,12 +70,13 @@ impl Defined<'_> {
             reader.error("region", r#"is required, because the server's name has none; write one such as "eu-west-1""#);
         } else if login.password.is_some() || reader.has("password") || reader.has("mechanism") {
             reader.error("credential", "replaces password and mechanism; remove them");
-        } else if is_kafka && login.user.is_some() {
+        } else if is_kafka && login.user.is_some() && !is_google {
             reader.error("user", "has no effect with a credential; remove it");
         } else if !is_kafka && login.user.is_none() {
             reader.error("user", "is required with a credential; write the address of the mailbox");
         }
-        Some(Arc::new(BrokerCredential::new(self.usable.clone(), name, region)))
+        let google_account = login.user.clone().filter(|_| is_kafka);
+        Some(Arc::new(BrokerCredential::new(self.usable.clone(), name, region).for_google_kafka(google_account)))
     }
 
     /// Reads `database_credential`. A flag may point a command at another kind of database, so `url` is checked only if

@@ -130,6 +130,11 @@ impl<'a> Lineage<'a> {
     pub fn header_of_copies(id: MessageId) -> (String, String) {
         (ORIGINAL_HEADER.into(), id.to_string())
     }
+
+    /// Returns the header that finds the endpoints' copies of the messages with this key.
+    pub fn header_of_key(key: &str) -> (String, String) {
+        (KEY_HEADER.into(), key.into())
+    }
 }
 
 /// The messages whose cancellation also applies to this one.

@@ -126,7 +126,7 @@ async fn load(plugins: &Arc<PluginHost>, within: Duration) -> anyhow::Result<()>
     let scan = tokio::spawn(async move { loaded.scan_once().await });
     match timeout(within, scan).await {
         Ok(scanned) => scanned.context("cannot load the plugins")?,
-        Err(_) => warn!("some plugins are still loading; their topics wait while the others are delivered"),
+        Err(_) => tracing::info!("some plugins are still loading; their topics wait while the others are delivered"),
     }
     Ok(())
 }

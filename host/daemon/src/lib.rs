@@ -73,6 +73,7 @@ impl Daemon {
         // Until this line, SIGHUP ends the process, as it does by default.
         let hangup = signal(SignalKind::hangup())?;
         let tasks = Tasks::default();
+        tasks.start(systemd::alive_until);
         // Bind the address first, so that an error shows at once and the SSRF protection knows the port.
         let server = match config.admin {
             Some(address) => Some(AdminServer::open(address, &config, metrics.clone(), &tasks).await?),
@@ -94,7 +95,7 @@ impl Daemon {
         let admin = server.as_ref().map(|server| server.sources(&config, &delivery, tokens.clone()));
         let (outboxes, router, sources) = match store {
             Some(store) => {
-                let outbox = OpenOutbox::new(store, delivery.handlers.clone(), options::relay_options(&config));
+                let outbox = OpenOutbox::new(store, delivery.handlers.clone(), &config);
                 outbox.maintain(&tasks, retention.clone(), Gauges::Own);
                 tasks.start(|end| Scheduler::default().run(outbox.store.admin.clone(), delivery.handlers.clone(), end));
                 let settings = Arc::new((config.clone(), options.clone()));
@@ -117,7 +118,6 @@ impl Daemon {
         tasks.start(|end| async move { plugins.watch(end).await });
         tasks.start(|end| metrics::upkeep_until(metrics, end));
         tasks.start(|end| outboxd_relay::concurrency::export_until(delivery.handlers.clone(), end));
-        tasks.start(systemd::alive_until);
         announce(&config);
         let reload = Reload { load, config, retention, tokens, sources, plugins: delivery.plugins.clone() };
         tasks.start(|end| reload.at_each(hangup, end));

@@ -31,7 +31,7 @@ pub async fn run_once(
 ) -> anyhow::Result<Stopped> {
     let store = open(config, options).await?;
     let mut delivery = Delivery::prepare(config, Some(&store), None, Duration::MAX).await?;
-    let outbox = OpenOutbox::new(store, delivery.handlers.clone(), crate::options::relay_options(config));
+    let outbox = OpenOutbox::new(store, delivery.handlers.clone(), config);
     let (handlers, relay) = (delivery.handlers.clone(), outbox.relay(identity));
     let delivered = deliver_due(&outbox, &relay, &*handlers, &handlers.schedules(), shutdown).await;
     delivery.finish_traces().await;

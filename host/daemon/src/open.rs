@@ -1,5 +1,6 @@
 //! Opens the outbox for a relay, and migrates it first if the configuration allows that.
 
+use outboxd_admin::operations::environment;
 use outboxd_base::outage::Outage;
 use outboxd_store::{Migrated, Store, StoreError, StoreOptions};
 use tokio::time::sleep;
@@ -12,7 +13,9 @@ use outboxd_config::{Config, MigrateMode};
 /// Opens the outbox for a relay. The table is created or updated first, unless `migrate` is "off".
 pub async fn open(config: &Config, options: &StoreOptions) -> Result<Store, StoreError> {
     prepare(config, options).await?;
-    Store::connect(options).await
+    let store = Store::connect(options).await?;
+    environment::check(&*store.admin, config.environment.as_deref()).await?;
+    Ok(store)
 }
 
 pub async fn prepare(config: &Config, options: &StoreOptions) -> Result<(), StoreError> {
@@ -68,6 +71,8 @@ pub async fn open_when_reachable(
                 return Ok(Some(store));
             }
             Err(error @ (StoreError::Unavailable(_) | StoreError::Locked(_))) => {
+                outboxd_relay::metrics::export_database_up(false);
+                crate::process::systemd::waiting();
                 let pause = outage.note(&format!("{error} ({})", described(config)));
                 if shutdown.run_until_cancelled(sleep(pause)).await.is_none() {
                     return Ok(None);

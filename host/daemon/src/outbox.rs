@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
+use crate::options::relay_options;
 use arc_swap::ArcSwap;
+use outboxd_admin::operations::environment;
 use outboxd_base::handler::Handlers;
+use outboxd_config::Config;
 use outboxd_core::Jitter;
 use outboxd_relay::delivery::{Relay, RelayOptions};
 use outboxd_relay::maintenance::purge::Retention;
@@ -20,24 +23,30 @@ pub struct OpenOutbox {
     pub snapshot: Arc<ArcSwap<Snapshot>>,
     handlers: Arc<dyn Handlers>,
     options: RelayOptions,
+    environment: Option<Arc<str>>,
 }
 
 impl OpenOutbox {
-    pub fn new(store: Store, handlers: Arc<dyn Handlers>, options: RelayOptions) -> Self {
-        OpenOutbox { store, recent: Arc::default(), snapshot: Arc::default(), handlers, options }
+    pub fn new(store: Store, handlers: Arc<dyn Handlers>, config: &Config) -> Self {
+        let (options, environment) = (relay_options(config), config.environment.as_deref().map(Into::into));
+        OpenOutbox { store, recent: Arc::default(), snapshot: Arc::default(), handlers, options, environment }
     }
 
     /// Builds the delivery loop. `label` can add labels to its metrics.
     pub fn relay(&self, label: impl FnOnce(Metered) -> Metered) -> Relay {
         let store = Arc::new(label(Metered::new(self.store.outbox.clone(), self.recent.clone())));
         let draw_jitter = Arc::new(|| Jitter::new(fastrand::f64()));
-        Relay::new(store, self.handlers.clone(), draw_jitter, self.options.clone())
+        let (admin, own) = (self.store.admin.clone(), self.environment.clone());
+        Relay::new(store, self.handlers.clone(), draw_jitter, self.options.clone()).guarded_by(move || {
+            let (admin, own) = (admin.clone(), own.clone());
+            async move { environment::check(&*admin, own.as_deref()).await }
+        })
     }
 
     /// Starts counting, purging and the other maintenance. If the store reports new work by itself, they run only after
     /// activity.
     pub fn maintain(&self, tasks: &Tasks, retention: Arc<ArcSwap<Retention>>, gauges: Gauges) {
-        let OpenOutbox { store: Store { admin, outbox, .. }, recent, snapshot, handlers, options } = self;
+        let OpenOutbox { store: Store { admin, outbox, .. }, recent, snapshot, handlers, options, .. } = self;
         let cadence = |end: CancellationToken| match outbox.watches() {
             true => recent.activity.cadence(end),
             false => Cadence::from(end),

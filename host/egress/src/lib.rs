@@ -48,7 +48,7 @@ pub use self::guard::destination::{Destination, Host, HostPattern, Scheme};
 pub use self::guard::policy::is_reserved_header;
 pub use self::guard::policy::{EgressPolicy, ManifestName};
 pub use self::guard::tcp_peer::TcpPeer;
-pub use self::http::aws::presign::aws_region_of;
+pub use self::http::aws::presign::{aws_domain_of, aws_region_of};
 pub use self::http::aws::resign::is_aws_name;
 pub use self::http::body::empty;
 pub use self::http::body::take;

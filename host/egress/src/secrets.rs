@@ -23,7 +23,16 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 /// The operator's secrets by name. `Debug`, errors and logs never show their values. Clones share them, so that a
 /// rotated secret reaches every plugin.
 #[derive(Clone, Default)]
-pub struct Secrets(Arc<ArcSwap<BTreeMap<String, SecretString>>>);
+pub struct Secrets(Arc<ArcSwap<BTreeMap<String, SecretString>>>, Arc<Declared>);
+
+/// What else outboxd.toml supplies to plugins. It travels with the secrets, because the structs of settings are released and
+/// cannot get another field.
+#[derive(Clone, Default)]
+struct Declared {
+    /// The names in `[secrets]`, including those without a value on this machine.
+    names: Vec<String>,
+    overrides: BTreeMap<String, String>,
+}
 
 impl Secrets {
     pub fn get(&self, name: &str) -> Option<SecretString> {
@@ -46,7 +55,27 @@ impl Secrets {
         for name in names {
             all.entry(name.clone()).or_insert_with(|| BASE64.encode([0; 32]).into());
         }
-        Secrets(Arc::new(ArcSwap::from_pointee(all)))
+        Secrets(Arc::new(ArcSwap::from_pointee(all)), self.1.clone())
+    }
+
+    /// The same for each name that outboxd.toml declares.
+    pub fn with_all_stand_ins(&self) -> Secrets {
+        self.with_stand_ins(self.1.names.iter())
+    }
+
+    pub fn declaring(mut self, names: Vec<String>) -> Secrets {
+        Arc::make_mut(&mut self.1).names = names;
+        self
+    }
+
+    pub fn with_overrides(mut self, overrides: BTreeMap<String, String>) -> Secrets {
+        Arc::make_mut(&mut self.1).overrides = overrides;
+        self
+    }
+
+    /// Returns `[plugin.NAME]` by plugin name, each as TOML in the form of a manifest.
+    pub fn overrides(&self) -> &BTreeMap<String, String> {
+        &self.1.overrides
     }
 
     /// Changes one value, here and in every clone.
@@ -68,7 +97,7 @@ impl Secrets {
 impl FromIterator<(String, String)> for Secrets {
     fn from_iter<I: IntoIterator<Item = (String, String)>>(secrets: I) -> Self {
         let secrets = secrets.into_iter().map(|(name, value)| (name, SecretString::from(value))).collect();
-        Secrets(Arc::new(ArcSwap::from_pointee(secrets)))
+        Secrets(Arc::new(ArcSwap::from_pointee(secrets)), Arc::default())
     }
 }
 

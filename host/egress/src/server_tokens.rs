@@ -8,9 +8,10 @@ use async_trait::async_trait;
 use futures::FutureExt as _;
 use outboxd_brokers::{Token, TokenSource};
 use parking_lot::Mutex;
-use secrecy::SecretString;
+use secrecy::{ExposeSecret as _, SecretString};
 
 use crate::credentials::Credentials;
+use crate::credentials::google::kafka_token;
 use crate::http::aws::presign::{self, msk_token, rds_token};
 
 /// The credential of one broker.
@@ -20,8 +21,10 @@ pub struct BrokerCredential {
     name: String,
     /// The region of an MSK cluster. Without it, the credential must yield bearer tokens.
     region: Option<String>,
+    /// The service account's email address, for Google's Managed Service for Apache Kafka.
+    google_account: Option<String>,
     failure: Mutex<Option<String>>,
-    /// The AWS key that signed the last token.
+    /// What the last token was made from: the ID of an AWS key, or Google's access token.
     key_id: Mutex<Option<SecretString>>,
     /// The broker rejected the last token, so the next login waits for its successor.
     was_rejected: AtomicBool,
@@ -33,10 +36,15 @@ impl BrokerCredential {
             credentials,
             name,
             region,
+            google_account: None,
             failure: Mutex::default(),
             key_id: Mutex::default(),
             was_rejected: AtomicBool::new(false),
         }
+    }
+
+    pub fn for_google_kafka(self, google_account: Option<String>) -> BrokerCredential {
+        BrokerCredential { google_account, ..self }
     }
 
     async fn current(&self) -> Result<Token, String> {
@@ -45,7 +53,10 @@ impl BrokerCredential {
         }
         let Some(region) = &self.region else {
             let (value, valid_for) = self.credentials.token(&self.name).await?;
-            return Ok(Token { value, valid_for });
+            let Some(account) = &self.google_account else { return Ok(Token { value, valid_for }) };
+            let wrapped = kafka_token(value.expose_secret(), account, SystemTime::now(), valid_for);
+            *self.key_id.lock() = Some(value);
+            return Ok(Token { value: wrapped.into(), valid_for });
         };
         let (keys, valid_for) = self.credentials.aws_keys(&self.name).await?;
         *self.key_id.lock() = Some(keys.key_id.clone());

@@ -33,5 +33,5 @@ pub use folder::{
     Found, Stamps, has_code, is_ignored_source, is_plugin, plugin_name, read_one, read_plugin, sources_beside,
 };
 pub use limits::{Limits, MEMORY_BYTES_MAX};
-pub use source::is_source;
+pub use source::{has_handler, is_source};
 pub use trust::{MinisignKey, Trust};

@@ -28,7 +28,7 @@ pub(crate) fn position(path: &Path) -> Option<usize> {
 }
 
 /// Returns whether the file is readable and exports a handler.
-pub(crate) fn has_handler(path: &Path) -> bool {
+pub fn has_handler(path: &Path) -> bool {
     ends_of(path).is_ok_and(|mut bytes| {
         // This makes UTF-16 searchable, so that such a plugin gets an error instead of being ignored.
         bytes.retain(|byte| *byte != 0);

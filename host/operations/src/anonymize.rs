@@ -70,9 +70,15 @@ impl Strike {
         echoes.retain(|echo| !REDACTED_MAIL.contains(*echo));
         echoes.sort_by_key(|text| Reverse(text.len()));
         for part in parts {
-            each_text(part, &mut |text| echoes.iter().fold(text.into(), |text, echo| text.replace(*echo, REDACTED)));
+            let strike = |text: &str| echoes.iter().fold(text.to_owned(), |text, echo| text.replace(*echo, REDACTED));
+            each_text(part, &mut |text| strike(text));
+            rename_fields(part, &|name| match name {
+                _ if redacted.names.contains(name) && !is_mail(name) => name.into(),
+                _ if self.usual && is_mail(name) => REDACTED_MAIL.into(),
+                _ => strike(name),
+            });
         }
-        Ok(redacted.names)
+        Ok(redacted.names.into_iter().map(|name| if is_mail(&name) { REDACTED_MAIL.into() } else { name }).collect())
     }
 
     fn visit(&self, name: &str, value: &mut ExactJson, redacted: &mut Redacted) {
@@ -150,6 +156,22 @@ fn inside_json(text: &mut String, change: &mut dyn FnMut(&mut ExactJson)) -> boo
     true
 }
 
+/// Renames the fields at any depth. Those that would get the same name are numbered.
+fn rename_fields(value: &mut ExactJson, rename: &dyn Fn(&str) -> String) {
+    match value {
+        ExactJson::Object(fields) => {
+            for (index, (name, mut value)) in std::mem::take(fields).into_iter().enumerate() {
+                rename_fields(&mut value, rename);
+                let name = rename(&name);
+                fields.insert(if fields.contains_key(&name) { format!("{index}-{name}") } else { name }, value);
+            }
+        }
+        ExactJson::Array(items) => items.iter_mut().for_each(|item| rename_fields(item, rename)),
+        ExactJson::String(text) => drop(inside_json(text, &mut |json| rename_fields(json, rename))),
+        _ => {}
+    }
+}
+
 /// Replaces each string, also in JSON that is nested inside a string.
 pub(super) fn each_text(value: &mut ExactJson, replace: &mut dyn FnMut(&str) -> String) {
     value.each_leaf(&mut |leaf| {
@@ -159,4 +181,24 @@ pub(super) fn each_text(value: &mut ExactJson, replace: &mut dyn FnMut(&str) -> 
             *text = replace(text);
         }
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redacted_value_is_also_removed_from_the_names_of_fields() {
+        let named = Strike { fields: vec!["email".into(), "to".into()], usual: false };
+        for strike in [named, Strike { fields: vec![], usual: true }] {
+            let text = r#"{"email": "ann@a.example", "to": "bob@a.example", "seats": {"ann@a.example": 1, "bob@a.example": 2}}"#;
+            let mut payload = ExactJson::structured(text);
+
+            strike.apply(&mut [&mut payload]).unwrap();
+
+            let json: serde_json::Value = serde_json::from_str(&payload.to_string()).unwrap();
+            assert!(!json.to_string().contains("a.example") && json["email"].is_string(), "{json}");
+            assert_eq!(json["seats"].as_object().unwrap().len(), 2);
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! Runs a candidate plugin on real messages, as their first attempt after a redrive would. No result, follow-up or
 //! checkpoint is written.
 
-use outboxd_core::{Attempt, Claim, Jitter, LeaseId, Message, MessageId, Order, Payload, State, Transition, decide};
+use outboxd_core::{Attempt, Claim, Jitter, LeaseId, MessageId, Order, State, Transition, decide};
 use outboxd_plugin::{BrokerSend, Exchange, Invoked, OnePlugin};
 use outboxd_store::{OutboxAdmin, StoreError};
 use serde::Serialize;
@@ -78,7 +78,7 @@ pub fn summary(tried: &[Tried]) -> String {
     format!("{delivered} of {} would be delivered", counted(tried.len() as u64, "message"))
 }
 
-/// Finds the newest `limit` messages to try. A query without states means dead letters, and one without topics those of
+/// Finds the newest `limit` messages to try. A query without states or `failed` means dead letters, and one without topics those of
 /// the plugin.
 pub async fn choose(
     store: &dyn OutboxAdmin,
@@ -87,7 +87,7 @@ pub async fn choose(
     limit: usize,
 ) -> Result<Vec<MessageId>, StoreError> {
     let search = &mut query.search;
-    if search.states.is_empty() {
+    if search.states.is_empty() && !search.failed {
         search.states = vec![State::Dead];
     }
     search.failed |= search.states == [State::Dead] && search.reasons.is_empty() && query.id.is_none();
@@ -180,9 +180,9 @@ async fn call(
     recording: &Recording,
     replies: Option<&[Value]>,
 ) -> Result<Invoked, String> {
-    let claim = claim(id, recording)?;
-    if !handles(plugin, &claim.message.topic) {
-        return Err(format!("the plugin's manifest does not list topic {:?}", claim.message.topic));
+    let (claim, topic) = (claim(id, recording)?, &recording.message.summary.topic);
+    if !handles(plugin, topic) {
+        return Err(format!("the plugin's manifest does not list topic {topic:?}"));
     }
     plugin.replay(&claim, recording.checkpoint.clone(), replies).await
 }
@@ -208,15 +208,7 @@ async fn call_as_recorded(
 }
 
 fn claim(id: MessageId, recording: &Recording) -> Result<Claim, String> {
-    let summary = &recording.message.summary;
-    let message = Message {
-        id,
-        topic: summary.topic.as_str().into(),
-        key: summary.key.clone(),
-        payload: Payload::Bytes(recording.payload()?),
-        headers: recording.headers().into_iter().collect(),
-        created_at_ms: summary.created_at_ms.max(0) as u64,
-    };
+    let message = recording.as_handled(id)?;
     let (lease_id, attempt) = (LeaseId(Uuid::nil()), Attempt(1));
     Ok(Claim {
         message,

@@ -15,6 +15,8 @@ pub mod causes;
 pub mod copies;
 pub mod dry_run;
 pub mod endpoints;
+pub mod environment;
+pub mod erase;
 mod error;
 pub mod filter;
 pub mod find;

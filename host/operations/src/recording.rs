@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use outboxd_core::{Checkpoint, MessageId, binary};
+use outboxd_core::{Checkpoint, CopyTopic, EndpointCopy, Message, MessageId, Payload, binary};
 use outboxd_store::{HistoryEntry, MessageDetail, OutboxAdmin, StoreError};
 use serde_json::{Value, json};
 
@@ -47,6 +47,20 @@ impl Recording {
             .collect()
     }
 
+    /// The message as a relay hands it to a plugin. An endpoint's copy has its original's ID, topic and key.
+    pub(crate) fn as_handled(&self, id: MessageId) -> Result<Message, String> {
+        let summary = &self.message.summary;
+        let message = Message {
+            id,
+            topic: summary.topic.as_str().into(),
+            key: summary.key.clone(),
+            payload: Payload::Bytes(self.payload()?),
+            headers: self.headers().into_iter().collect(),
+            created_at_ms: summary.created_at_ms.max(0) as u64,
+        };
+        Ok(if CopyTopic::is_for_endpoints(&message.topic) { EndpointCopy::restore(&message) } else { message })
+    }
+
     /// The latest attempt that sent a request, with the response as a test case's reply.
     pub fn answer(&self) -> Option<(&HistoryEntry, Value)> {
         let attempt = self.message.history.iter().rfind(|entry| entry.unanswered || entry.http_status.is_some())?;
@@ -82,7 +96,8 @@ impl Recording {
         replies: &[Value],
         strike: &Strike,
     ) -> Result<(ExactJson, BTreeSet<String>), String> {
-        let summary = &self.message.summary;
+        let id = self.message.summary.id.parse().map_err(|_| "its ID is not a UUID")?;
+        let handled = self.as_handled(MessageId(id))?;
         let bytes = self.payload()?;
         let mut payload = match &self.message.content_type {
             Some(_) if strike.usual || !strike.fields.is_empty() => {
@@ -93,11 +108,11 @@ impl Recording {
                 String::from_utf8_lossy(&bytes).parse().map_err(|error| format!("its payload is not JSON: {error}"))?
             }
         };
-        let mut headers = self.headers();
+        let mut headers = BTreeMap::from_iter(handled.headers);
         let content_type = headers.remove(binary::CONTENT_TYPE_HEADER);
         let saved = self.checkpoint.as_ref().map(|saved| str::from_utf8(&saved.bytes)).transpose();
         let mut saved = saved.map_err(|_| "its checkpoint is not text")?.map(ExactJson::structured).unwrap_or_default();
-        let (mut key, mut headers) = (ExactJson::of(json!({ "key": summary.key })), ExactJson::of(headers));
+        let (mut key, mut headers) = (ExactJson::of(json!({ "key": handled.key })), ExactJson::of(headers));
         let mut replies: Vec<Reply> = replies.iter().map(Reply::of).collect();
 
         // A handler may have saved a response that echoes a secret.
@@ -118,10 +133,10 @@ impl Recording {
             None => ExactJson::object([("payload", payload)]),
         };
         let message = ExactJson::object([
-            ("id", ExactJson::of(&summary.id)),
-            ("topic", ExactJson::of(&summary.topic)),
+            ("id", ExactJson::of(handled.id.to_string())),
+            ("topic", ExactJson::of(&*handled.topic)),
             ("headers", headers),
-            ("created_at_ms", ExactJson::of(summary.created_at_ms.max(0))),
+            ("created_at_ms", ExactJson::of(handled.created_at_ms)),
         ]);
         let test_case = ExactJson::object([
             ("message", message.merged(Some(key)).merged(Some(payload))),

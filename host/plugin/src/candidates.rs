@@ -5,14 +5,13 @@ use std::path::Path;
 
 use tokio::sync::{Mutex, MutexGuard};
 
-use super::manifest::Manifest;
 use super::one_plugin::OnePlugin;
 use super::plugin_host::PluginOptions;
-use super::reload::{is_plugin, read_one};
+use super::reload::{ManifestRules, is_plugin, read_one};
 use super::runtime::{Pooling, SandboxOptions};
 
 /// The subfolder for plugins that are only used in dry runs.
-const FOLDER: &str = "candidates";
+pub(crate) const FOLDER: &str = "candidates";
 
 /// The plugins in `candidates/` and in the plugin folder itself. The default has none.
 #[derive(Default)]
@@ -49,8 +48,8 @@ impl Candidates {
         });
         let (name, content) = read.await.map_err(|error| error.to_string())??;
         let text = content.manifest.as_deref().unwrap_or_default();
-        let manifest = Manifest::parse(&format!("{name}.toml"), text, &name, &options.ceiling, &options.default_policy)
-            .map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))?;
+        let rules = ManifestRules { ceiling: options.ceiling.clone(), default_retry: options.default_policy.clone() };
+        let manifest = rules.parse_for(&name, text, &options.sandbox.secrets)?;
         let sandbox = SandboxOptions { slots: 1, pooling: Pooling::Off, ..options.sandbox.clone() };
         Ok((running, OnePlugin::load(sandbox, options.cache_dir.as_deref(), &name, content, manifest).await?))
     }

@@ -46,7 +46,7 @@ pub use outboxd_egress as egress;
 pub use outboxd_egress::secrets::{Secrets, webhook_signatures};
 pub use outboxd_egress::{BrokerSend, Exchange};
 pub use outboxd_files::COMPONENT_BYTES_MAX;
-pub use plugin_host::{PluginHost, PluginOptions};
+pub use plugin_host::{FolderCheck, PluginHost, PluginOptions};
 pub use plugin_info::{CanaryInfo, LimitsInfo, PluginInfo};
 pub use reload::read_one;
 pub use reload::{

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use outboxd_base::handler::Handlers;
 use outboxd_core::RetryPolicy;
@@ -52,6 +53,15 @@ impl Default for PluginOptions {
     }
 }
 
+/// The result of [`PluginHost::check`].
+#[non_exhaustive]
+pub struct FolderCheck {
+    pub plugins: Vec<PluginInfo>,
+    /// What is missing, such as the component of a manifest.
+    pub errors: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
 /// The plugins of one folder.
 pub struct PluginHost {
     loader: Loader,
@@ -63,6 +73,19 @@ impl PluginHost {
     /// Sets up the sandbox. Call [`PluginHost::scan_once`] to load the plugins.
     pub fn start(options: PluginOptions) -> Result<Arc<PluginHost>, String> {
         let cache = Cache::open_or_temporary(options.cache_dir.as_deref(), options.sandbox.compiler.clone())?;
+        PluginHost::with_cache(options, cache)
+    }
+
+    /// Loads a folder as a new relay would, and reports on it.
+    pub async fn check(options: PluginOptions) -> Result<FolderCheck, String> {
+        let cache = Cache::open_or_temporary(options.cache_dir.as_deref(), options.sandbox.compiler.clone())?;
+        let host = PluginHost::with_cache(options, cache.without_versions()?)?;
+        host.scan_once().await;
+        let (errors, warnings) = host.loader.errors_and_warnings().await;
+        Ok(FolderCheck { plugins: host.list(), errors, warnings })
+    }
+
+    fn with_cache(options: PluginOptions, cache: Cache) -> Result<Arc<PluginHost>, String> {
         let cache = Arc::new(cache);
         let sandbox = Arc::new(Sandbox::new(options.sandbox)?);
         if let Err(error) = std::fs::create_dir_all(&options.dir) {
@@ -89,8 +112,10 @@ impl PluginHost {
 
     /// Scans the folder and loads new plugins. They are live when this returns.
     pub async fn scan_once(&self) {
+        self.registry.is_loading.store(true, Relaxed);
         self.loader.scan().await;
         self.loader.finish_validating().await;
+        self.registry.is_loading.store(false, Relaxed);
     }
 
     /// Scans the folder and also retries rejected files, whose errors may have had an external cause.

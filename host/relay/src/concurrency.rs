@@ -102,6 +102,10 @@ impl Handlers for ObservedHandlers {
         self.0.inner.routing()
     }
 
+    fn is_loading(&self) -> bool {
+        self.0.inner.is_loading()
+    }
+
     fn concurrency(&self) -> Vec<PluginConcurrency> {
         let now = now();
         let status = |(name, state): (&Arc<str>, &Arc<Mutex<Plugin>>)| {

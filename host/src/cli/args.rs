@@ -87,8 +87,14 @@ pub enum Command {
     /// List, add, update, disable or test your customers' webhook endpoints
     #[command(subcommand, alias = "endpoint")]
     Endpoints(super::endpoints::EndpointsCommand),
-    /// Delete old delivered messages or dead letters, except those that block a key
+    /// Delete old messages, or erase those of a topic, key or tenant
+    ///
+    /// Without a filter, a dead letter that blocks its key is kept. With one, delivered messages and dead letters of any age are
+    /// deleted together with their copies, and their keys continue
     Purge(PurgeArgs),
+    /// Keep relays of other environments from delivering from a copy of the outbox
+    #[command(subcommand)]
+    Environment(super::environment::EnvironmentCommand),
     /// Pause delivery of a topic on all relays
     Pause(TopicArgs),
     /// Resume delivery of a paused topic
@@ -252,15 +258,24 @@ pub struct DoctorArgs {
 
 #[derive(Debug, Args)]
 pub struct PurgeArgs {
-    /// Delete messages in this state: delivered or dead
-    #[arg(long, default_value = "delivered")]
-    pub state: String,
-    /// Delete only messages that were delivered or dead-lettered longer ago than this, for example 12h
-    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "7d")]
-    pub older_than: Duration,
+    /// Delete messages in this state: delivered or dead [default: delivered, or both with a filter]
+    #[arg(long, conflicts_with = "include_waiting")]
+    pub state: Option<String>,
+    /// Delete only messages that were delivered or dead-lettered longer ago than this, for example 12h [default: 7d, or any
+    /// age with a filter]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub older_than: Option<Duration>,
+    /// With a filter, also delete messages that wait or are in flight
+    #[arg(long, requires = "erase")]
+    pub include_waiting: bool,
+    /// Skip the confirmation, which a filter needs. Scripts need this
+    #[arg(long, short)]
+    pub yes: bool,
     /// Count the messages without deleting them
     #[arg(long)]
     pub dry_run: bool,
+    #[command(flatten)]
+    pub filters: super::erase::EraseFilters,
 }
 
 #[derive(Debug, Args)]

@@ -84,6 +84,12 @@ async fn begin(global: &Global, has_url: bool, folder: &Path, made: &mut Made) -
             made.file(&path, text)?;
         }
     }
+    if !folder.join(".gitignore").exists() {
+        made.file(
+            &folder.join(".gitignore"),
+            "# The outbox, and files with secrets\n/outbox.db*\n*.key\n*.pem\n.env\n",
+        )?;
+    }
     let here = std::env::current_dir().context("cannot find the current folder")?;
     // The outbox is that of the next commands, which run inside the folder.
     std::env::set_current_dir(folder).with_context(|| format!("cannot enter {folder:?}"))?;

@@ -6,6 +6,8 @@ mod audit_log;
 mod demo;
 mod doctor;
 mod endpoints;
+mod environment;
+mod erase;
 mod failures;
 mod filters;
 mod init;
@@ -95,6 +97,7 @@ async fn command(global: &Global, command: Command) -> anyhow::Result<ExitCode> 
         Command::Replay(args) => replay::replay(global, args).await?,
         Command::Endpoints(command) => endpoints::endpoints(global, command).await?,
         Command::Purge(args) => purge::purge(global, args).await?,
+        Command::Environment(command) => environment::environment(global, command).await?,
         Command::Pause(args) => topics::pause(global, &args.topics).await?,
         Command::Resume(args) => topics::resume(global, &args.topics).await?,
         Command::Plugin(command) => plugin::plugin(global, command).await?,

@@ -1,49 +1,61 @@
 //! `outboxd purge`: deletes old messages that were delivered or are dead.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use outboxd_admin::operations::bulk::{Broken, Done};
 use outboxd_admin::operations::find;
 use outboxd_base::times::now_ms;
+use outboxd_core::State;
 use outboxd_store::{Finished, OutboxAdmin, Search};
 
 use super::args::PurgeArgs;
 use super::options::Global;
 use super::progress::Progress;
-use super::settings::parsed;
 use super::{outbox, output, user};
 use crate::config::WrongSettings;
 
 /// Most rows that one statement deletes.
 const BATCH: u32 = 1000;
 
+const OLDER_THAN_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
+
 pub async fn purge(global: &Global, args: PurgeArgs) -> anyhow::Result<()> {
-    let state = match args.state.as_str() {
-        "delivered" => Finished::Delivered,
-        "dead" => Finished::Dead,
-        other => {
+    let (finished, state) = match args.state.as_deref() {
+        None | Some("delivered") => (Finished::Delivered, State::Delivered),
+        Some("dead") => (Finished::Dead, State::Dead),
+        Some(other) => {
             return Err(WrongSettings::one(format!(
                 "--state {other:?}: only delivered and dead messages can be deleted"
             )));
         }
     };
-    outbox::change(global, async |store: &dyn OutboxAdmin| purge_one(store, state, &args).await).await
+    if !args.filters.names().is_empty() {
+        let (states, time_ms) =
+            (args.state.iter().map(|_| state).collect(), args.older_than.map_or(Search::ALWAYS, before));
+        return super::erase::run(global, &args, Search { states, time_ms, ..Search::default() }).await;
+    }
+    let older_than = args.older_than.unwrap_or(OLDER_THAN_DEFAULT);
+    let purge_one = async |store: &dyn OutboxAdmin| {
+        let noun = format!("{} message", state.as_str());
+        if args.dry_run {
+            let old = Search { states: vec![state], time_ms: before(older_than), ..Search::default() };
+            let count = find::count_purgeable(store, &old.into()).await?.with(&noun);
+            output::line(format!("would delete {count}; nothing was changed"));
+            return Ok(());
+        }
+        let what = format!("{noun}s older than {}", humantime::format_duration(older_than));
+        let done = user::person().changes(store, "purge", &what, delete(store, finished, older_than)).await;
+        let total = done.map_err(|broken| broken.error)?.changed;
+        output::line(format!("{total} {noun}{} deleted", if total == 1 { "" } else { "s" }));
+        Ok(())
+    };
+    outbox::change(global, purge_one).await
 }
 
-async fn purge_one(store: &dyn OutboxAdmin, state: Finished, args: &PurgeArgs) -> anyhow::Result<()> {
-    if args.dry_run {
-        let until = now_ms().saturating_sub(i64::try_from(args.older_than.as_millis()).unwrap_or(i64::MAX));
-        let old = Search { states: vec![parsed(&args.state)?], time_ms: 0..until.max(0), ..Search::default() };
-        let count = find::count_purgeable(store, &old.into()).await?.with(&format!("{} message", args.state));
-        output::line(format!("would delete {count}; nothing was changed"));
-        return Ok(());
-    }
-    let what = format!("{} messages older than {}", args.state, humantime::format_duration(args.older_than));
-    let done = user::person().changes(store, "purge", &what, delete(store, state, args.older_than)).await;
-    let total = done.map_err(|broken| broken.error)?.changed;
-    let messages = if total == 1 { "message" } else { "messages" };
-    output::line(format!("{total} {} {messages} deleted", args.state));
-    Ok(())
+/// Returns the times that are more than `age` ago. Milliseconds since the epoch.
+fn before(age: Duration) -> Range<i64> {
+    0..now_ms().saturating_sub(i64::try_from(age.as_millis()).unwrap_or(i64::MAX)).max(0)
 }
 
 async fn delete(store: &dyn OutboxAdmin, state: Finished, older_than: Duration) -> Result<Done, Broken> {

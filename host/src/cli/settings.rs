@@ -19,7 +19,24 @@ pub fn parsed<T: FromStr<Err = String>>(text: &str) -> anyhow::Result<T> {
 }
 
 /// Reads the configuration. A file that was named must exist; `outboxd.toml` may be absent.
-pub fn load(global: &Global, mut overrides: Overrides, purpose: Purpose) -> anyhow::Result<Config> {
+pub fn load(global: &Global, overrides: Overrides, purpose: Purpose) -> anyhow::Result<Config> {
+    let (config, path) = read(global, overrides, purpose)?;
+    if config.ignores_outboxes {
+        static WARNED: Once = Once::new();
+        WARNED.call_once(|| {
+            warn!("[outboxes] in {path:?} is ignored, because {} names a database", config.database_from)
+        });
+    }
+    Ok(config)
+}
+
+/// Reads the configuration for a command that only loads plugins, so that the databases' URLs may be absent too.
+pub fn load_for_plugins(global: &Global) -> anyhow::Result<Config> {
+    let global = Global { database: Some(config::DATABASE_DEFAULT.into()), outbox: None, ..global.clone() };
+    Ok(read(&global, Overrides::default(), Purpose::Outbox)?.0)
+}
+
+fn read(global: &Global, mut overrides: Overrides, purpose: Purpose) -> anyhow::Result<(Config, PathBuf)> {
     overrides.database = global.database.clone();
     overrides.table = global.table.clone();
     overrides.outbox = global.outbox.clone();
@@ -32,13 +49,7 @@ pub fn load(global: &Global, mut overrides: Overrides, purpose: Purpose) -> anyh
     let file = text.as_deref().map(|text| (path.as_path(), text));
     let config = config::resolve(file, overrides, &Environment::of_process(), purpose).map_err(WrongSettings)?;
     redact_secrets_of(&config);
-    if config.ignores_outboxes {
-        static WARNED: Once = Once::new();
-        WARNED.call_once(|| {
-            warn!("[outboxes] in {path:?} is ignored, because {} names a database", config.database_from)
-        });
-    }
-    Ok(config)
+    Ok((config, path))
 }
 
 /// Keeps every secret of the configuration out of logs, errors and the history of messages.

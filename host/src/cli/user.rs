@@ -28,3 +28,12 @@ pub fn agrees(question: &str) -> bool {
     let asked = write!(io::stderr(), "{question} [y/N] ").and_then(|()| io::stdin().read_line(&mut answer));
     asked.is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }
+
+/// Confirms a change that cannot be undone. A script must pass `--yes`.
+pub fn confirm(question: &str, has_yes: bool) -> anyhow::Result<()> {
+    if !has_yes && !can_answer() {
+        return Err(crate::config::WrongSettings::one(format!("{question} Add --yes to confirm")));
+    }
+    anyhow::ensure!(has_yes || agrees(question), "nothing was changed");
+    Ok(())
+}

@@ -106,8 +106,12 @@ fn attributes(
     attributes.extend(own.map(|(name, value)| (name.into(), value.into())));
     // AWS refuses an empty value.
     attributes.retain(|_, value| !value.is_empty());
-    for name in attributes.keys() {
+    for (name, value) in &attributes {
         check_attribute_name(name).map_err(|why| format!("the header {why}; {CHOOSE_HEADERS}"))?;
+        let is_allowed = |char| matches!(char, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..);
+        if let Some(char) = value.chars().find(|char| !is_allowed(*char)) {
+            return Err(format!("attribute {name:?} contains {char:?}, and AWS accepts only the characters of XML"));
+        }
     }
     let count = attributes.len();
     if count > ATTRIBUTES_MAX {
@@ -163,6 +167,14 @@ mod tests {
         assert_eq!(group(Some(&long)), md5(&long));
         assert_eq!(group(Some("message digest")), "f96b697d7cb7938d525a2f31aaf161d0");
         assert_eq!(group(None), "m-1");
+    }
+
+    #[test]
+    fn an_attribute_has_only_the_characters_of_xml() {
+        let with_key = |key| sent(&Fields { key: Some(key), ..ORDER }, &[], false);
+
+        assert!(with_key("é\t🎉").is_ok());
+        assert!(["a\u{1}", "\u{fffe}"].into_iter().all(|key| with_key(key).unwrap_err().contains("outboxd-key")));
     }
 
     #[test]

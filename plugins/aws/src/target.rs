@@ -64,7 +64,11 @@ fn of_topic(arn: &str) -> Result<(String, Option<&str>), String> {
     let ["arn", partition, "sns", region, _, _] = arn.split(':').collect::<Vec<_>>()[..] else {
         return Err(format!("{arn:?} is no ARN of a topic; write arn:aws:sns:REGION:ACCOUNT:NAME"));
     };
-    let domain = if partition == "aws-cn" { "amazonaws.com.cn" } else { "amazonaws.com" };
+    let domain = match partition {
+        "aws-cn" => "amazonaws.com.cn",
+        "aws-eusc" => "amazonaws.eu",
+        _ => "amazonaws.com",
+    };
     Ok((format!("https://sns.{region}.{domain}/"), Some(region)))
 }
 
@@ -82,6 +86,7 @@ mod tests {
                 "v.sqs.us-east-2.vpce.amazonaws.com",
                 "us-east-2",
             ),
+            (Service::Sns, "arn:aws-eusc:sns:eusc-de-east-1:1:t", "sns.eusc-de-east-1.amazonaws.eu", "eusc-de-east-1"),
             (Service::Sns, "arn:aws:sns:eu-west-1:1:t", "sns.eu-west-1.amazonaws.com", "eu-west-1"),
             (Service::Sns, "arn:aws-cn:sns:cn-north-1:1:t", "sns.cn-north-1.amazonaws.com.cn", "cn-north-1"),
         ] {

@@ -169,3 +169,23 @@ fn the_dead_letters_of_a_disabled_endpoint_do_not_hide_other_causes() {
 
     assert!(failures.contains("trap") && failures.contains("endpoint-disabled"), "{failures}");
 }
+
+#[test]
+fn a_dry_run_and_a_recording_see_a_waiting_copy_as_its_handler_does() {
+    let shop = Shop::open(Stage::sqlite(), "");
+    shop.write(
+        "hooks.ts",
+        "import { retry } from 'outboxd'; export function handle(m) { throw retry(`${m.topic} ${m.key}`, 1e6); }",
+    );
+    shop.write("hooks.toml", &format!("topics = ['users']\n{BY_HEADER}{SLOW_RETRIES}"));
+    shop.add("acme", "/", "*");
+    let id = shop.publish("users", "acme", &["--key", "ann"]);
+    shop.run_once();
+
+    let tried = shop.stage.outboxd(&["plugin", "try", "plugins/hooks.ts", "--failed", "--json"]).stdout;
+    let recorded = shop.stage.outboxd(&["messages", "record", shop.messages(COPIES)[0]["id"].as_str().unwrap()]).ok();
+
+    let [tried, recorded] = [tried, recorded].map(|json| serde_json::from_str::<Value>(&json).unwrap());
+    assert!(tried[0]["error"].as_str().unwrap().contains("users ann"), "{tried}");
+    assert_eq!([&recorded["message"]["id"], &recorded["message"]["topic"]], [&*id, "users"]);
+}

@@ -26,7 +26,7 @@ pub fn number(database: &str, sql: &str) -> i64 {
 }
 
 /// A connection to any of the three databases.
-pub(crate) struct Session {
+pub struct Session {
     connection: Connection,
     runtime: Runtime,
 }
@@ -48,7 +48,7 @@ macro_rules! on_connection {
 }
 
 impl Session {
-    pub(crate) fn open(url: &str) -> sqlx::Result<Session> {
+    pub fn open(url: &str) -> sqlx::Result<Session> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let connection = match url.split(':').next() {
             Some("sqlite") => Connection::Sqlite(runtime.block_on(SqliteConnection::connect(url))?),
@@ -58,7 +58,7 @@ impl Session {
         Ok(Session { connection, runtime })
     }
 
-    fn execute(&mut self, sql: &str) -> sqlx::Result<()> {
+    pub fn execute(&mut self, sql: &str) -> sqlx::Result<()> {
         on_connection!(self, |connection| async {
             sqlx::raw_sql(AssertSqlSafe(sql)).execute(connection).await.map(drop)
         })

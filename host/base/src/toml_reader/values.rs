@@ -110,6 +110,11 @@ impl Reader {
         })
     }
 
+    /// Reads a string. A number or a boolean is converted to one.
+    pub fn scalar(&self, key: &str) -> Option<String> {
+        self.read(key, "a string", Value::scalar)
+    }
+
     /// Reads a table of strings with user-defined keys. Numbers and booleans are converted to strings.
     pub fn map(&self, key: &str) -> Option<BTreeMap<String, String>> {
         if let Some(Entry { value: Value::Table(node), .. }) = self.node.entries.get(key)

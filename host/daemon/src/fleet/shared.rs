@@ -76,8 +76,9 @@ impl Shared {
     pub async fn open(&self, outbox: &OutboxConfig) -> Result<OpenOutbox, StoreError> {
         let store = self.servers.connect_as(&outbox.name, &self.options(outbox)?).await?;
         self.prepare(outbox).await?;
+        outboxd_admin::operations::environment::check(&*store.admin, self.config.environment.as_deref()).await?;
         self.databases.add(store.addresses.iter().copied());
-        Ok(OpenOutbox::new(store, self.handlers.clone(), crate::options::relay_options(&self.config)))
+        Ok(OpenOutbox::new(store, self.handlers.clone(), &self.config))
     }
 
     /// A role that may not migrate, or a table that stays locked, stops no outbox whose schema is new enough to deliver.

@@ -10,7 +10,12 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 pub fn ready() {
-    notify("READY=1");
+    notify("READY=1\nSTATUS=");
+}
+
+/// Ends the start although the database is down, which would otherwise keep the machine's boot from completing.
+pub fn waiting() {
+    notify("READY=1\nSTATUS=waiting for the database");
 }
 
 pub fn stopping() {

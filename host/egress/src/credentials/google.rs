@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::Request;
 use serde_json::{Value, json};
 
@@ -73,7 +75,45 @@ async fn from_metadata(
     let body = client.send(&endpoint, Request::builder().header("metadata-flavor", "Google"), String::new()).await?;
     match google.audience {
         Some(_) if body.trim().is_empty() => Err(format!("the response of {endpoint} is empty").into()),
-        Some(_) => Ok((Proof::header("Bearer", &body)?, LIFETIME_DEFAULT)),
+        Some(_) => {
+            Ok((Proof::header("Bearer", &body)?, lifetime_of(&body, SystemTime::now()).unwrap_or(LIFETIME_DEFAULT)))
+        }
         None => Ok(bearer(&endpoint, &body, "access_token")?),
+    }
+}
+
+/// Reads how long an ID token stays valid. The metadata server returns cached ones.
+fn lifetime_of(token: &str, now: SystemTime) -> Option<Duration> {
+    let claims: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()?;
+    Some(Duration::from_secs(claims["exp"].as_u64()?).saturating_sub(now.duration_since(SystemTime::UNIX_EPOCH).ok()?))
+}
+
+/// Wraps an access token in the three parts that Google's Managed Service for Apache Kafka expects.
+pub(crate) fn kafka_token(token: &str, account: &str, now: SystemTime, valid_for: Duration) -> String {
+    let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+    let header = json!({ "typ": "JWT", "alg": "GOOG_OAUTH2_TOKEN" });
+    let claims =
+        json!({ "iat": now, "exp": now + valid_for.as_secs(), "iss": "Google", "scope": "kafka", "sub": account });
+    [&header.to_string(), &claims.to_string(), token].map(|part| URL_SAFE_NO_PAD.encode(part)).join(".")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_for_kafka_has_three_parts_and_a_cached_token_is_valid_until_its_expiry() {
+        let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+
+        let token = kafka_token("ya29.a", "relay@shop.example", at(1000), Duration::from_secs(3600));
+
+        let parts = Vec::from_iter(
+            token.split('.').map(|part| String::from_utf8(URL_SAFE_NO_PAD.decode(part).unwrap()).unwrap()),
+        );
+        assert!(
+            parts[0].contains("GOOG_OAUTH2_TOKEN") && parts[1].contains("relay@shop.example") && parts[2] == "ya29.a"
+        );
+        assert_eq!(lifetime_of(&token, at(4500)), Some(Duration::from_secs(100)));
+        assert_eq!((lifetime_of(&token, at(9000)), lifetime_of("opaque", at(0))), (Some(Duration::ZERO), None));
     }
 }

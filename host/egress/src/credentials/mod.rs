@@ -28,7 +28,7 @@ pub(crate) mod certificate;
 mod client;
 pub(crate) mod credential;
 pub(crate) mod fuzzing;
-mod google;
+pub(crate) mod google;
 mod jwt;
 mod oauth2;
 mod options;

@@ -26,7 +26,7 @@ use crate::guard::destination::{Destination, Host, Scheme};
 /// How long a connection attempt runs before the next address is tried in parallel.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 /// The most addresses that are tried for one name.
-pub(crate) const ADDRESSES_MAX: usize = 4;
+pub(crate) const ADDRESSES_MAX: usize = 32;
 
 /// Opens connections. To prevent DNS rebinding, it resolves the name once, checks every address and connects to a
 /// checked address, never to the name, unless the operator has delegated that check to the proxy.

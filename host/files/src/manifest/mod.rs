@@ -101,6 +101,16 @@ impl Manifest {
         exact.unwrap_or(name)
     }
 
+    /// Returns a warning for each setting that is probably meant as a key of the manifest. TOML puts an appended key into the
+    /// last table.
+    pub fn warnings(&self) -> Vec<String> {
+        let misplaced = ["ordered", "on_dead", "topics", "subscribe", "concurrency", "max_attempts"].into_iter();
+        let warning = |key| {
+            format!("has {key:?} under [settings], where the relay ignores it; move it, unless the handler reads it")
+        };
+        misplaced.filter(|key| self.settings.contains_key(*key)).map(warning).collect()
+    }
+
     /// Returns the manifest key that requires the insert privilege, if there is one.
     pub fn inserts_by(&self) -> Option<&'static str> {
         let keys = [

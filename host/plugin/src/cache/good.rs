@@ -56,7 +56,7 @@ impl Cache {
     /// Deletes the saved versions of a folder's plugins, except those that are still `there`.
     pub(crate) fn retain_last_good(&self, folder: &Path, there: impl Fn(&str) -> bool) {
         let suffix = format!("-{}.good", folder_id(folder));
-        let Ok(entries) = fs::read_dir(&self.dir) else { return };
+        let Ok(entries) = fs::read_dir(&self.versions) else { return };
         for entry in entries.flatten() {
             let file = entry.file_name();
             let name = file.to_str().and_then(|file| file.strip_suffix(&suffix));
@@ -76,7 +76,7 @@ impl Cache {
     }
 
     fn good(&self, folder: &Path, name: &str) -> PathBuf {
-        self.dir.join(format!("{name}-{}.good", folder_id(folder)))
+        self.versions.join(format!("{name}-{}.good", folder_id(folder)))
     }
 
     /// Authenticates the component by its digest, which avoids hashing it again. A built-in component is covered only

@@ -26,13 +26,15 @@ use crate::compile::Compiler;
 /// any mismatch, the component is recompiled.
 pub(crate) struct Cache {
     dir: PathBuf,
+    /// The folder of the last good versions.
+    versions: PathBuf,
     key: [u8; 32],
     compiler: Compiler,
     /// Held during compilation, so that a folder of new plugins does not take every core.
     compiling: Mutex<()>,
     /// The components that loaded versions use, by the SHA-256 of their bytes.
     in_use: Mutex<HashMap<[u8; 32], Weak<Component>>>,
-    _temporary: Option<tempfile::TempDir>,
+    temporary: Vec<tempfile::TempDir>,
 }
 
 /// Compiled plugins that were unused for this long are evicted when the cache is opened.
@@ -52,7 +54,15 @@ impl Cache {
         let temporary =
             tempfile::tempdir().map_err(|error| format!("no temporary folder for compiled plugins: {error}"))?;
         let cache = Cache::open(temporary.path(), compiler)?;
-        Ok(Cache { _temporary: Some(temporary), ..cache })
+        Ok(Cache { temporary: vec![temporary], ..cache })
+    }
+
+    /// Returns a cache that neither uses nor changes the last good versions of relays.
+    pub(crate) fn without_versions(mut self) -> Result<Cache, String> {
+        let empty = tempfile::tempdir().map_err(|error| format!("cannot create a temporary folder: {error}"))?;
+        self.versions = empty.path().into();
+        self.temporary.push(empty);
+        Ok(self)
     }
 
     /// Opens or creates the cache folder.
@@ -69,7 +79,8 @@ impl Cache {
         }
         let key = key(&dir.join("key")).map_err(explain)?;
         let (compiling, in_use) = Default::default();
-        let cache = Cache { dir: dir.into(), key, compiler, compiling, in_use, _temporary: None };
+        let cache =
+            Cache { dir: dir.into(), versions: dir.into(), key, compiler, compiling, in_use, temporary: vec![] };
         cache.evict();
         Ok(cache)
     }

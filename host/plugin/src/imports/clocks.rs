@@ -7,7 +7,8 @@ use wasmtime_wasi::p2::bindings::clocks::wall_clock::{self, Datetime};
 /// The step of a guest's clocks: fine enough for timestamps, too coarse to spy on its neighbours by timing.
 const STEP: Duration = Duration::from_millis(1);
 
-pub(crate) struct CoarseWallClock;
+/// In a test case, it holds a time since the epoch and when it showed that.
+pub(crate) struct CoarseWallClock(pub(crate) Option<(Duration, Instant)>);
 
 /// Links the wall clock past WASI's context. A signature needs the time, and would else pay for all of WASI.
 pub(crate) fn add_to_linker<T>(
@@ -22,7 +23,8 @@ pub(crate) fn add_to_linker<T>(
 impl wall_clock::Host for CoarseWallClock {
     fn now(&mut self) -> wasmtime::Result<Datetime> {
         // A clock before 1970 gives zero instead of a panic.
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let real = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = self.0.map_or_else(real, |(start, at)| start.saturating_add(at.elapsed()));
         Ok(Datetime { seconds: now.as_secs(), nanoseconds: now.subsec_millis() * STEP.subsec_nanos() })
     }
 

@@ -9,7 +9,7 @@ use outboxd_files::{Found, Stamps, is_source, plugin_name, read_one};
 use tokio::sync::Notify;
 use tracing::{info, warn};
 
-use super::missing::{absolute, missing, possible_subscribers};
+use super::missing::{absolute, missing, possible_subscribers, unknown_overrides};
 use super::pending::{Pending, Validated};
 use super::problems::{Fallback, Problems, SKIPPED_LINES_MAX};
 use super::scan::{Scan, scan_folder};
@@ -52,6 +52,8 @@ struct History {
     folder_problem: Option<String>,
     /// The warnings about missing files that have been logged.
     missing_files: BTreeSet<String>,
+    /// The same for unused handlers.
+    unused: BTreeSet<String>,
     /// The source files that have been logged as ignored.
     ignored: BTreeSet<String>,
     has_scanned: bool,
@@ -76,12 +78,13 @@ impl Loader {
         let mut history = self.history.lock().await;
         let (dir, known, rules) = (self.dir.clone(), history.stamps.clone(), self.validator.rules.clone());
         let (running, cache) = (self.registry.set.load_full(), self.cache.clone());
+        let secrets = self.validator.sandbox.secrets.clone();
         let scan = tokio::task::spawn_blocking(move || {
             let ran_from_source = |name: &str| match running.find(name) {
                 Some(plugin) if is_source(&plugin.file) => true,
                 _ => cache.last_good(&dir, name).is_some_and(|content| content.source_file.is_some()),
             };
-            scan_folder(&dir, &known, &rules, ran_from_source)
+            scan_folder(&dir, &known, (&rules, &secrets), ran_from_source)
         });
         let scan = scan.await;
         let scan = scan.unwrap_or_else(|error| Err(std::io::Error::other(error)));
@@ -107,6 +110,14 @@ impl Loader {
         history.folder_problem.is_none() && !history.pending.is_empty()
     }
 
+    /// Returns what keeps topics from being served, apart from rejected files, and what is only suspicious.
+    pub(crate) async fn errors_and_warnings(&self) -> (Vec<String>, Vec<String>) {
+        let (history, set) = (self.history.lock().await, self.registry.set.load_full());
+        let of_plugins = set.plugins.iter().flat_map(|plugin| self.validator.warnings(&plugin.version));
+        let errors = history.folder_problem.iter().chain(&history.missing_files).cloned().collect();
+        (errors, history.unused.iter().cloned().chain(of_plugins).collect())
+    }
+
     /// Makes the next scan read every file again.
     pub(crate) async fn forget_stamps(&self) {
         self.history.lock().await.stamps.clear();
@@ -117,8 +128,12 @@ impl Loader {
         let newly_skipped = self.problems.skip(&scan.skipped);
         let mut missing = missing(&self.dir, &scan);
         missing.extend(possible_subscribers(&scan));
-        missing.difference(&history.missing_files).for_each(|warning| warn!("{warning}"));
-        history.missing_files = missing;
+        missing.extend(unknown_overrides(&scan, &self.validator.sandbox.secrets));
+        missing
+            .difference(&history.missing_files)
+            .chain(scan.unused.difference(&history.unused))
+            .for_each(|warning| warn!("{warning}"));
+        (history.missing_files, history.unused) = (missing, scan.unused.clone());
         scan.ignored.difference(&history.ignored).take(SKIPPED_LINES_MAX).for_each(|file| log_ignored(file));
         history.ignored.clone_from(&scan.ignored);
         let mut next = if scan.unstable { NextScan::Soon } else { NextScan::Regular };
@@ -274,7 +289,7 @@ impl Loader {
                 return earlier;
             }
         };
-        self.validator.warn_about_grants(&version);
+        self.validator.warnings(&version).iter().for_each(|warning| warn!(plugin = %name, "{warning}"));
         self.problems.clear(name);
         if let Some(old) = serving {
             version.previous.set(old.version.digest().clone()).ok();

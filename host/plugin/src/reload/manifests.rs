@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use outboxd_base::input;
 use outboxd_base::toml_reader::{nearest, plain_table};
 use outboxd_core::{OnDead, Order, RetryPolicy, Subscription, TopicPattern, one_line};
+use outboxd_egress::secrets::Secrets;
 use outboxd_files::{MANIFEST_BYTES_MAX, check_name, has_code, read_regular, valid_name};
 use toml::{Table, Value};
 
@@ -60,7 +61,12 @@ impl ManifestFile {
 impl ManifestRules {
     /// Parses the manifest of the plugin `name`. The error has all of its mistakes on one line.
     pub fn parse(&self, name: &str, text: &str) -> Result<Manifest, String> {
-        Manifest::parse(&format!("{name}.toml"), text, name, &self.ceiling, &self.default_retry).map_err(|errors| {
+        self.parse_for(name, text, &Secrets::default())
+    }
+
+    /// The same with the overrides that `secrets` carry.
+    pub fn parse_for(&self, name: &str, text: &str, secrets: &Secrets) -> Result<Manifest, String> {
+        self.parse_with(&format!("{name}.toml"), name, text, secrets).map_err(|errors| {
             let all: Vec<_> = errors.iter().map(ToString::to_string).collect();
             one_line(&all.join("; "), ERRORS_CHARS_MAX)
         })
@@ -68,6 +74,11 @@ impl ManifestRules {
 
     /// Returns None if the file is not named like a manifest, or was removed since the folder was listed.
     pub fn read(&self, path: &Path) -> Option<ManifestFile> {
+        self.read_for(path, &Secrets::default())
+    }
+
+    /// The same with the overrides that `secrets` carry.
+    pub fn read_for(&self, path: &Path, secrets: &Secrets) -> Option<ManifestFile> {
         let file = path.file_name()?.to_string_lossy();
         let stem = file.strip_suffix(".toml").filter(|stem| !stem.is_empty() && !stem.starts_with(['.', '_']))?;
         let invalid = |why: String| Flaw::Invalid(format!("{}: {why}", one_line(&file, 300)));
@@ -77,9 +88,9 @@ impl ManifestRules {
             Ok(text) => {
                 let manifest = match why_no_manifest(&text, has_code(path)) {
                     Some(flaw) => Err(flaw),
-                    None => {
-                        check_name(stem).map_err(invalid).and_then(|()| self.parse(stem, &text).map_err(Flaw::Invalid))
-                    }
+                    None => check_name(stem)
+                        .map_err(invalid)
+                        .and_then(|()| self.parse_for(stem, &text, secrets).map_err(Flaw::Invalid)),
                 };
                 (text, manifest)
             }

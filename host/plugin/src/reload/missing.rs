@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use outboxd_egress::secrets::Secrets;
 use outboxd_files::sources_beside;
 
 use super::manifests::Flaw;
@@ -34,6 +35,15 @@ pub(super) fn missing(dir: &Path, scan: &Scan) -> BTreeSet<String> {
     missing
 }
 
+/// Warnings about entries of `[plugin]` that name no plugin. The one that was meant would use another environment's settings.
+pub(super) fn unknown_overrides<'a>(scan: &'a Scan, secrets: &'a Secrets) -> impl Iterator<Item = String> {
+    let names = scan.names();
+    let unknown = secrets.overrides().keys().filter(move |name| !scan.unstable && !names.contains(name.as_str()));
+    unknown.map(|name| {
+        format!("[plugin.{name}] of outboxd.toml names no plugin in the folder; correct its name, or remove it")
+    })
+}
+
 /// Warnings about the invalid manifests that get surplus copies.
 pub(super) fn possible_subscribers(scan: &Scan) -> impl Iterator<Item = String> {
     let has_fan_out = scan.manifests.iter().any(|manifest| !manifest.declared.subscriptions.is_empty());
@@ -61,7 +71,8 @@ mod tests {
     fn an_empty_folder_and_a_manifest_without_its_component_are_named_by_their_whole_paths() {
         let dir = tempfile::tempdir().expect("a folder");
         let found = || {
-            let scan = scan_folder(dir.path(), &Default::default(), &Default::default(), |_| false);
+            let scan =
+                scan_folder(dir.path(), &Default::default(), (&Default::default(), &Default::default()), |_| false);
             missing(dir.path(), &scan.expect("readable"))
         };
         let path = |name: &str| format!("{:?}", dir.path().join(name));

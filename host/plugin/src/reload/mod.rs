@@ -7,9 +7,11 @@
 //! Fan-out follows the [`manifests`], not the plugins that have loaded. [`subscriptions`] decides when a subscription
 //! ends.
 
+mod built_in;
 mod loader;
 mod manifests;
 mod missing;
+mod overrides;
 mod pending;
 mod problems;
 mod scan;

@@ -6,12 +6,18 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use outboxd_core::one_line;
-use outboxd_files::{Found, Stamps, check_name, has_code, is_ignored_source, is_plugin, plugin_name, read_plugin};
+use outboxd_egress::secrets::Secrets;
+use outboxd_files::{
+    Found, Stamps, check_name, has_code, is_ignored_source, is_plugin, is_source, plugin_name, read_plugin,
+};
 
 use super::manifests::{Flaw, ManifestFile, ManifestRules};
 
 /// The most plugins that are loaded.
 const PLUGINS_MAX: usize = 1000;
+
+/// The most warnings about unused handlers, and the most files of a subfolder that are looked at for one.
+const UNUSED_MAX: usize = 20;
 
 /// The result of one scan.
 #[derive(Default)]
@@ -21,6 +27,8 @@ pub(crate) struct Scan {
     pub(crate) skipped: BTreeMap<String, String>,
     /// The source files that are not plugins, because they export no handler.
     pub(crate) ignored: BTreeSet<String>,
+    /// Warnings about handlers that are never loaded.
+    pub(crate) unused: BTreeSet<String>,
     /// Manifests whose component is missing.
     pub(crate) lone_manifests: Vec<PathBuf>,
     /// All manifests, whether their plugins load or not.
@@ -44,16 +52,17 @@ impl Scan {
 pub(crate) fn scan_folder(
     dir: &Path,
     known: &BTreeMap<String, Stamps>,
-    rules: &ManifestRules,
+    (rules, secrets): (&ManifestRules, &Secrets),
     ran_from_source: impl Fn(&str) -> bool,
 ) -> io::Result<Scan> {
     let mut scan = Scan::default();
     // A partial listing is an error, since the rest would seem removed. Listing before reading keeps a file that is
     // renamed meanwhile from being read under both names.
     let paths = fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<PathBuf>>>()?;
+    scan.unused = paths.iter().filter_map(|path| why_unused(path)).take(UNUSED_MAX).collect();
     for path in paths {
         let shown = one_line(&path.file_name().unwrap_or_default().to_string_lossy(), 300);
-        let manifest = rules.read(&path);
+        let manifest = rules.read_for(&path, secrets);
         let flaw = manifest.as_ref().map(|manifest| manifest.flaw.clone());
         scan.manifests.extend(manifest);
         if is_ignored_source(&path) {
@@ -105,4 +114,29 @@ pub(crate) fn scan_folder(
         }
     }
     Ok(scan)
+}
+
+/// Says why a handler at or directly below `path` is not loaded, although its author probably expects that.
+fn why_unused(path: &Path) -> Option<String> {
+    let name = path.file_name()?.to_str().filter(|name| !name.starts_with(['.', '_']))?;
+    if !path.is_dir() {
+        let component = path.with_extension("wasm");
+        let is_hidden = is_source(path) && component.exists() && outboxd_files::has_handler(path);
+        return is_hidden
+            .then(|| format!("{name:?} is not loaded, because {component:?} takes precedence; remove one of them"));
+    }
+    let is_built = |folder: &Path| is_plugin(&folder.with_extension("wasm")) && folder.with_extension("wasm").exists();
+    if name == crate::candidates::FOLDER || name.ends_with(".tests") || is_built(path) {
+        return None;
+    }
+    let plugin = fs::read_dir(path)
+        .ok()?
+        .flatten()
+        .take(UNUSED_MAX)
+        .map(|entry| entry.path())
+        .filter(|file| is_plugin(file))
+        .min()?;
+    Some(format!(
+        "{plugin:?} is not loaded, because subfolders are not searched; move it up, or start the folder's name with \"_\""
+    ))
 }

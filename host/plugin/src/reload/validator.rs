@@ -9,6 +9,7 @@ use tracing::warn;
 
 use super::manifests::ManifestRules;
 use super::pending::Validated;
+use super::{built_in, overrides};
 use crate::cache::Cache;
 use crate::compile::{Content, check_kind};
 use crate::manifest::{Manifest, Profile, dead_letter_topic, endpoint_options};
@@ -41,10 +42,9 @@ impl Validator {
         let test_cases =
             tokio::task::spawn_blocking(move || read_goldens(&beside)).await.map_err(|error| error.to_string())??;
         let version = self.prepare(name, content).await?;
-        let (sandbox, shown) = (self.sandbox.clone(), content.source_file.as_deref().unwrap_or(name).to_owned());
+        let (sandbox, content) = (self.sandbox.clone(), content.clone());
         Ok(Box::pin(async move {
-            script::check(&sandbox, &version.code, &shown).await?;
-            version.code.check_batch_handler(&sandbox).await?;
+            try_out(&sandbox, &version, &content).await?;
             for (file, test_case) in test_cases {
                 let verified = test_case.verify(&sandbox, &version).await;
                 verified.map_err(|why| format!("test case {file}: {why}"))?;
@@ -53,17 +53,16 @@ impl Validator {
         }))
     }
 
-    /// Warns about grants that name a secret or a credential that the plugin cannot use.
-    pub(super) fn warn_about_grants(&self, version: &Version) {
-        let name = &version.name;
-        for secret in version.manifest.grants.secrets.keys().filter(|secret| self.sandbox.secrets.get(secret).is_none())
-        {
-            warn!(plugin = %name, "plugin {name} is granted the secret {secret:?}, but it is not in [secrets] of outboxd.toml; add it, and send the relay SIGHUP");
-        }
-        let grants = version.manifest.grants.credentials.iter();
-        for why in grants.filter_map(|grant| self.sandbox.credentials.check_grant(grant).err()) {
-            warn!(plugin = %name, "plugin {name} has a grant that it cannot use: {why}");
-        }
+    /// Returns warnings about the manifest, and about grants that name a secret or a credential that the plugin cannot use.
+    pub(super) fn warnings(&self, Version { name, manifest, .. }: &Version) -> Vec<String> {
+        let missing = manifest.grants.secrets.keys().filter(|secret| self.sandbox.secrets.get(secret).is_none());
+        let missing = missing.map(|secret| {
+            format!("is granted the secret {secret:?}, but it is not in [secrets] of outboxd.toml; add it, and send the relay SIGHUP")
+        });
+        let unusable =
+            manifest.grants.credentials.iter().filter_map(|grant| self.sandbox.credentials.check_grant(grant).err());
+        let unusable = unusable.map(|why| format!("has a grant that it cannot use: {why}"));
+        missing.chain(unusable).chain(manifest.warnings()).map(|warning| format!("plugin {name} {warning}")).collect()
     }
 
     /// Loads the version that ran before the restart. It skips the top level and the test cases, because it has passed
@@ -82,7 +81,7 @@ impl Validator {
 
     async fn prepare(&self, name: &str, content: &Content) -> Result<Arc<Version>, String> {
         let text = content.manifest.as_deref().unwrap_or_default();
-        let manifest = self.rules.parse(name, text)?;
+        let manifest = self.rules.parse_for(name, text, &self.sandbox.secrets)?;
         let inserts_by = manifest.inserts_by().or(dead_letter_topic(text).map(|_| "[retry] dead_letter_topic"));
         if let (Some(key), Some(ask)) = (inserts_by, &self.missing_insert)
             && let Some(grant) = ask().await
@@ -107,9 +106,18 @@ pub(crate) async fn prepare(
     manifest: Manifest,
 ) -> Result<Arc<Version>, String> {
     let version = instantiate(sandbox, cache, name, content, manifest).await?;
-    script::check(sandbox, &version.code, content.source_file.as_deref().unwrap_or(name)).await?;
-    version.code.check_batch_handler(sandbox).await?;
+    try_out(sandbox, &version, content).await?;
     Ok(version)
+}
+
+/// Runs what can show a mistake without a real message.
+async fn try_out(sandbox: &Arc<Sandbox>, version: &Version, content: &Content) -> Result<(), String> {
+    script::check(sandbox, &version.code, content.source_file.as_deref().unwrap_or(&version.name)).await?;
+    version.code.check_batch_handler(sandbox).await?;
+    // `builtin:print` has no settings, and would log the message.
+    let prints =
+        || Some(&content.component) == outboxd_files::builtin::component_of("component = 'builtin:print'").as_ref();
+    if content.is_built_in && !prints() { built_in::check(sandbox, version).await } else { Ok(()) }
 }
 
 /// Checks, compiles, links and instantiates one component or source file.
@@ -137,5 +145,9 @@ async fn instantiate(
     code.setup.gateway = code.setup.gateway.with_endpoints(endpoint_options(text));
     let code = Arc::new(code);
     code.test_start(sandbox).await?;
-    Ok(Arc::new(Version::new(name, manifest, dead_letter_topic(text), code)))
+    let mut version = Version::new(name, manifest, dead_letter_topic(text), code);
+    let is_overridden = sandbox.secrets.overrides().contains_key(name);
+    version.as_written =
+        is_overridden.then(|| overrides::as_written(&format!("{name}.toml"), name, text).ok()).flatten();
+    Ok(Arc::new(version))
 }

@@ -46,6 +46,8 @@ pub(crate) struct CallSetup {
     /// The size of a full batch, or zero without batches.
     pub(crate) batch_bytes: u64,
     pub(crate) settings: Arc<WasiConfigVariables>,
+    /// In a test case, the time since the epoch at which an instance's clock starts.
+    pub(crate) clock_start: Option<std::time::Duration>,
     pub(crate) secrets: GrantedSecrets,
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) publish: Arc<PublishGrant>,
@@ -205,7 +207,7 @@ impl CallState {
         table.set_max_capacity(HANDLES_MAX);
         CallState {
             wasi: None,
-            wall_clock: CoarseWallClock,
+            wall_clock: CoarseWallClock(setup.clock_start.map(|start| (start, Instant::now()))),
             http,
             table,
             limiter: StoreLimiter::new(setup.limits.memory, memory),

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use outboxd_core::{Claim, Outcome, safe_text};
+use outboxd_egress::secrets::Secrets;
 use outboxd_egress::{KeyHistory, SentKeys};
 use parking_lot::Mutex;
 use wasmtime::WasmBacktrace;
@@ -76,7 +77,8 @@ impl GuestCode {
             batch_bytes: manifest.batch.map_or(0, |batch| (batch.bytes + batch.count * BATCH_ENTRY_BYTES) as u64),
             settings: Arc::new(settings.collect()),
             secrets: GrantedSecrets { names, all: sandbox.secrets.clone() },
-            gateway: sandbox.gateway(manifest),
+            gateway: sandbox.gateway(manifest, sandbox.secrets.clone()),
+            clock_start: None,
             publish: Arc::new(PublishGrant {
                 topics: manifest.publish.clone(),
                 limits: manifest.limits.clone(),
@@ -87,6 +89,14 @@ impl GuestCode {
         };
         let (idle, is_noisy, logged, key_history) = Default::default();
         Ok(GuestCode { digest: digest.into(), setup, code, component, idle, batch, is_noisy, logged, key_history })
+    }
+
+    /// Links the same code with another manifest and other secrets, for calls that send nothing.
+    pub(crate) fn relink(&self, sandbox: &Sandbox, manifest: &Manifest, secrets: Secrets) -> Result<GuestCode, String> {
+        let CallSetup { script, plugin, .. } = &self.setup;
+        let mut code = GuestCode::link(sandbox, self.component.clone(), script, plugin, &self.digest, manifest)?;
+        (code.setup.gateway, code.setup.secrets.all) = (sandbox.gateway(manifest, secrets.clone()), secrets);
+        Ok(code)
     }
 
     /// Warns if a delivery attempt sent another idempotency key than the message's last attempt on this relay.

@@ -129,8 +129,8 @@ impl Sandbox {
         self.threads.begin_on()
     }
 
-    pub(crate) fn is_mail_server(&self, broker: &str) -> bool {
-        self.brokers.get(broker).is_some_and(|broker| broker.options().protocol == Protocol::Smtp)
+    pub(crate) fn protocol_of(&self, broker: &str) -> Option<Protocol> {
+        Some(self.brokers.get(broker)?.options().protocol)
     }
 
     pub(crate) fn linker(&self, profile: Profile) -> &Linker<CallState> {
@@ -141,7 +141,7 @@ impl Sandbox {
     }
 
     /// The way out for a plugin with this manifest.
-    pub(crate) fn gateway(&self, manifest: &Manifest) -> Arc<Gateway> {
+    pub(crate) fn gateway(&self, manifest: &Manifest, secrets: Secrets) -> Arc<Gateway> {
         let grants = &manifest.grants;
         let connector = Connector {
             guard: Arc::new(outboxd_egress::AddressGuard {
@@ -152,7 +152,7 @@ impl Sandbox {
             lookups: Lookups::new(self.resolver.clone()),
             proxies: self.proxies.clone(),
         };
-        let (secrets, pools, brokers) = (self.secrets.clone(), self.pools.clone(), self.brokers.clone());
+        let (pools, brokers) = (self.pools.clone(), self.brokers.clone());
         Gateway::new(grants.policy(), secrets, self.credentials.clone(), &manifest.settings, connector, pools, brokers)
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
@@ -77,6 +78,8 @@ pub(crate) struct Registry {
     pub(crate) set: ArcSwap<PluginSet>,
     /// What the folder's manifests ask for.
     pub(crate) declared: ArcSwap<Vec<Declared>>,
+    /// Set during the first scan.
+    pub(crate) is_loading: AtomicBool,
     /// Held while the set is being replaced.
     pub(crate) changing: Mutex<()>,
     /// The digest of the rolled-back version and the reason, by plugin name.
@@ -102,6 +105,7 @@ impl Registry {
         Registry {
             set: ArcSwap::default(),
             declared: ArcSwap::default(),
+            is_loading: AtomicBool::new(false),
             changing: Mutex::default(),
             rolled_back: Mutex::default(),
             cache,
@@ -276,12 +280,20 @@ impl Handlers for Registry {
         self.set.load().plugins.iter().map(|plugin| plugin.version.manifest.routing(&plugin.version.name)).collect()
     }
 
+    fn is_loading(&self) -> bool {
+        self.is_loading.load(Relaxed)
+    }
+
     /// An SMTP server has a fixed number of connections, for which further calls would only wait.
     fn scaling(&self, name: &str) -> Option<Scaling> {
         let set = self.set.load();
         let version = &set.plugins.iter().find(|plugin| *plugin.version.name == *name)?.version;
         let manifest = &version.manifest;
-        let sends_email = manifest.grants.brokers.keys().any(|broker| self.sandbox.is_mail_server(broker));
+        let sends_email = manifest
+            .grants
+            .brokers
+            .keys()
+            .any(|broker| self.sandbox.protocol_of(broker) == Some(outboxd_brokers::Protocol::Smtp));
         let is_fixed = manifest.concurrency.is_some() || manifest.batch.is_some() || sends_email;
         (!is_fixed)
             .then(|| Scaling { deadline: manifest.limits.deadline, instance_bytes: version.usage.recent_memory() })

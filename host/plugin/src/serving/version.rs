@@ -20,6 +20,8 @@ pub(crate) struct Version {
     pub(crate) manifest: Manifest,
     /// The manifest's `retry.dead_letter_topic`.
     pub(crate) dead_letter_topic: Option<String>,
+    /// The manifest without its overrides from outboxd.toml, if it has any. Test cases use its settings and grants.
+    pub(crate) as_written: Option<Manifest>,
     pub(crate) code: Arc<GuestCode>,
     /// The digest of the previous version, which an operator needs for a rollback.
     pub(crate) previous: OnceLock<Arc<str>>,
@@ -47,6 +49,7 @@ impl Version {
             name: name.into(),
             manifest,
             dead_letter_topic,
+            as_written: None,
             code,
             previous: OnceLock::new(),
             stats: Stats::default(),

@@ -4,6 +4,7 @@ mod bytes;
 pub(crate) mod effects;
 mod outcomes;
 mod sends;
+mod setup;
 
 pub(crate) use effects::resumed_from;
 
@@ -29,7 +30,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::runtime::batch::BatchReport;
-use crate::runtime::{Evidence, Sandbox};
+use crate::runtime::{Evidence, GuestCode, Sandbox};
 use crate::serving::Version;
 
 /// A test case from `NAME.tests/*.json`: a message, mocked responses, and the expected outcome.
@@ -50,6 +51,11 @@ pub struct Golden {
     /// The brokers' protocols, which override those in outboxd.toml.
     #[serde(default)]
     brokers: BTreeMap<String, Protocol>,
+    /// Settings that replace those of the manifest.
+    #[serde(default)]
+    settings: BTreeMap<String, String>,
+    /// The plugin's clock. Milliseconds since the epoch.
+    now_ms: Option<u64>,
     expect: Expected,
 }
 
@@ -112,6 +118,11 @@ impl TestMessage {
             (_, content_type) => content_type.as_deref().map_or(Ok(()), check_content_type),
         }
     }
+}
+
+/// Returns a first attempt of a message with the payload `{}`.
+pub(crate) fn empty_claim(topic: &str) -> Claim {
+    TestMessage { payload: ExactJson::Object(BTreeMap::new()), ..TestMessage::default() }.claim(Uuid::nil(), topic, 0)
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -182,9 +193,22 @@ impl Golden {
     }
 
     /// Runs the test case on `version`. The error describes how the result differs from the expected one.
-    pub(crate) async fn verify(&self, sandbox: &Arc<Sandbox>, version: &Version) -> Result<SentKeys, String> {
+    /// Also returns the code with the clock on which it has passed.
+    pub(crate) async fn verify(
+        &self,
+        sandbox: &Arc<Sandbox>,
+        version: &Version,
+    ) -> Result<(Arc<GuestCode>, SentKeys), String> {
+        let mut first_difference = None;
+        for clock in self.clocks() {
+            let code = self.code(sandbox, version, clock)?;
+            match self.run(sandbox, version, &code).await {
+                Ok(keys) => return Ok((code, keys)),
+                Err(difference) => first_difference = first_difference.or(Some(difference)),
+            }
+        }
         // The difference may quote a URL from the manifest, and a relay logs it.
-        self.run(sandbox, version).await.map_err(|difference| redact::text_with_urls(&difference).into_owned())
+        Err(redact::text_with_urls(&first_difference.unwrap_or_default()).into_owned())
     }
 
     /// Runs the test case and then its retry, and returns a warning if an idempotency key differs.
@@ -193,12 +217,12 @@ impl Golden {
         sandbox: &Arc<Sandbox>,
         version: &Version,
     ) -> Result<Option<String>, String> {
-        let keys = self.verify(sandbox, version).await?;
+        let (code, keys) = self.verify(sandbox, version).await?;
         if keys.is_empty() {
             return Ok(None);
         }
         // The expectations do not apply to the retry, since a handler may act on the attempt's number.
-        let (retry, _) = self.call(sandbox, version, 1).await?;
+        let (retry, _) = self.call(sandbox, version, &code, 1).await?;
         Ok(retry.call.keys.changed_since(&keys).map(|warning| redact::text_with_urls(&warning).into_owned()))
     }
 
@@ -206,28 +230,26 @@ impl Golden {
         &self,
         sandbox: &Arc<Sandbox>,
         version: &Version,
+        code: &Arc<GuestCode>,
         retries: u32,
     ) -> Result<(BatchReport, Arc<Script>), String> {
         let script = Arc::new(Script::new(&self.replies, BrokerScript::new(&self.brokers, &self.confirms)));
-        let gateway = version.code.setup.gateway.rehearsal(script.clone());
+        let gateway = code.setup.gateway.rehearsal(script.clone());
         let (topic, control) =
             (version.manifest.default_topic(&version.name), resumed_at(self.saved.as_ref().map(Saved::bytes)));
         let Some(messages) = &self.messages else {
             let claim = Arc::new(self.message.clone().unwrap_or_default().claim(Uuid::nil(), topic, retries));
-            return Ok((
-                BatchReport::of_single(version.code.call(sandbox, claim, control, Some(gateway)).await?),
-                script,
-            ));
+            return Ok((BatchReport::of_single(code.call(sandbox, claim, control, Some(gateway)).await?), script));
         };
         let claims = (1..)
             .zip(messages)
             .map(|(n, message)| Arc::new(message.claim(Uuid::from_u128(n), topic, retries)))
             .collect();
-        Ok((version.code.call_batch(sandbox, claims, control, Some(gateway)).await?, script))
+        Ok((code.call_batch(sandbox, claims, control, Some(gateway)).await?, script))
     }
 
-    async fn run(&self, sandbox: &Arc<Sandbox>, version: &Version) -> Result<SentKeys, String> {
-        let (BatchReport { call: report, each, .. }, script) = self.call(sandbox, version, 0).await?;
+    async fn run(&self, sandbox: &Arc<Sandbox>, version: &Version, code: &Arc<GuestCode>) -> Result<SentKeys, String> {
+        let (BatchReport { call: report, each, .. }, script) = self.call(sandbox, version, code, 0).await?;
         ExpectedOutcome::compare_all(&self.outcomes()?, &each)?;
         self.compare_requests(&script.sent())?;
         self.expect.published.iter().try_for_each(|expected| Published::compare_all(expected, &report.published))?;

@@ -192,6 +192,7 @@ pub struct Relay {
     options: RelayOptions,
     new_routes: Arc<Notify>,
     recheck: Option<Recheck>,
+    guard: Option<Recheck>,
 }
 
 /// The tasks that run from startup until shutdown.
@@ -220,7 +221,18 @@ impl Relay {
         let slots = Slots::new(options.calls_max());
         let leases = Leases::new(store.clone(), options.lease);
         let new_routes = Arc::default();
-        Relay { outbox: None, slots, store, handlers, leases, draw_jitter, options, new_routes, recheck: None }
+        Relay {
+            outbox: None,
+            slots,
+            store,
+            handlers,
+            leases,
+            draw_jitter,
+            options,
+            new_routes,
+            recheck: None,
+            guard: None,
+        }
     }
 
     /// Makes this the loop of one of several outboxes, which get fair shares of `slots`.
@@ -240,6 +252,25 @@ impl Relay {
         F: Future<Output = Result<(), StoreError>> + Send + 'static,
     {
         Relay { recheck: Some(Box::new(move || Box::pin(recheck()))), ..self }
+    }
+
+    /// The relay claims nothing unless `guard` has succeeded within a second and since the last error. Another database may have
+    /// been restored in this one's place.
+    pub fn guarded_by<F>(self, guard: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<(), StoreError>> + Send + 'static,
+    {
+        Relay { guard: Some(Box::new(move || Box::pin(guard()))), ..self }
+    }
+
+    async fn pass_guard(&self, passed_at: &mut Option<Instant>) -> Result<(), StoreError> {
+        if let Some(guard) =
+            self.guard.as_ref().filter(|_| passed_at.is_none_or(|at| at.elapsed() >= Duration::from_secs(1)))
+        {
+            guard().await?;
+            *passed_at = Some(Instant::now());
+        }
+        Ok(())
     }
 
     /// Delivers until `shutdown` is cancelled, then drains the calls in flight. Database errors are retried.
@@ -275,7 +306,7 @@ impl Relay {
         let mut scheduler = Scheduler::new(until, self.options.poll_interval);
         scheduler.is_watched = until == Until::Stopped && self.store.watches();
         let mut outage = Outage::new("claiming");
-        let mut claims = Claims::default();
+        let (mut claims, mut guard_passed_at) = (Claims::default(), None);
         while !shutdown.is_cancelled() {
             let step;
             let slots = {
@@ -286,8 +317,11 @@ impl Relay {
             let done = match &step {
                 Step::ReadDue => self.read_due(&mut scheduler, attempts).await,
                 Step::Claim(claim_request) => {
-                    let claimed = self.claim(claim_request, slots, &mut claims, &mut scheduler, attempts).await;
-                    claimed.map(|()| outage.over())
+                    let claimed = async {
+                        self.pass_guard(&mut guard_passed_at).await?;
+                        self.claim(claim_request, slots, &mut claims, &mut scheduler, attempts).await
+                    };
+                    claimed.await.map(|()| outage.over())
                 }
                 Step::Wait(wait) => {
                     // Only this kind of wait implies that the last statement succeeded.
@@ -305,6 +339,7 @@ impl Relay {
                 Err(error) if until == Until::NothingIsDue => return Err(error),
                 Err(error) => {
                     scheduler.failed();
+                    guard_passed_at = None;
                     shutdown.run_until_cancelled(sleep(outage.note(&error))).await;
                     if let Some(recheck) = self.recheck.as_ref().filter(|_| error.is_missing_object()) {
                         self.slots.plugins.line_up(&[], false);

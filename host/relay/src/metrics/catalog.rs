@@ -24,6 +24,7 @@ impl Metric {
 #[rustfmt::skip]
 const GROUPS: &[(&str, &[Metric])] = &[
     ("Outbox", &[
+        Metric(Gauge, "outboxd_database_up", "1 while the database responds. Only without `[outboxes]`"),
         Metric(Gauge, "outboxd_outboxes{outbox,state}", "Outboxes that are up or down. Only with `[outboxes]`"),
         Metric(Gauge, "outboxd_discovery_problem{entry,kind}",
             "1 while an entry of `[outboxes]` misses outboxes, by kind: failed, skipped-names or skipped-shards"),

@@ -167,6 +167,7 @@ impl Counting {
             (holder.holder.clone(), since.unwrap_or_else(Instant::now))
         });
         if self.gauges == Gauges::Own {
+            export_database_up(answered_at.is_some());
             export_database(listening, holder.as_ref());
             gauge!("outboxd_counts_stale").set(u8::from(self.latest.load().is_stale()));
         }
@@ -245,12 +246,19 @@ impl Counting {
 
 /// Logs each topic that no plugin of this relay handles. `logged` suppresses repeats until the topic has a plugin.
 pub fn tell_unrouted(topics: &[TopicStats], handlers: &dyn Handlers, logged: &mut HashSet<String>) {
+    if handlers.is_loading() {
+        return;
+    }
     logged.retain(|topic| handlers.route(topic).is_none());
     for stats in topics.iter().filter(|stats| stats.live() > 0 && handlers.route(&stats.topic).is_none()) {
         if logged.len() < TOPIC_LABELS_MAX && logged.insert(stats.topic.clone()) {
             warn!("no plugin of this relay handles topic {:?}; messages waiting: {}", stats.topic, stats.live());
         }
     }
+}
+
+pub fn export_database_up(is_up: bool) {
+    gauge!("outboxd_database_up").set(u8::from(is_up));
 }
 
 fn export_database(listening: Listening, holder: Option<&SnapshotHolder>) {

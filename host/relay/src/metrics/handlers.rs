@@ -54,6 +54,10 @@ impl Handlers for MeteredHandlers {
         self.inner.routing()
     }
 
+    fn is_loading(&self) -> bool {
+        self.inner.is_loading()
+    }
+
     fn concurrency(&self) -> Vec<PluginConcurrency> {
         self.inner.concurrency()
     }

@@ -21,7 +21,7 @@ use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, Promet
 use tokio_util::sync::CancellationToken;
 
 pub use fleet::{Figures, FleetMetrics};
-pub use gauges::{Gauges, Snapshot, count_until, tell_unrouted, watch_until};
+pub use gauges::{Gauges, Snapshot, count_until, export_database_up, tell_unrouted, watch_until};
 pub use handlers::MeteredHandlers;
 pub use metered::Metered;
 pub use outboxd_core::TOPIC_LABELS_MAX as TOPICS_MAX;

@@ -101,6 +101,10 @@ impl Handlers for TracedHandlers {
         self.inner.routing()
     }
 
+    fn is_loading(&self) -> bool {
+        self.inner.is_loading()
+    }
+
     fn concurrency(&self) -> Vec<PluginConcurrency> {
         self.inner.concurrency()
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use outboxd_admin::operations::environment;
 use outboxd_core::DatabaseKind;
 use outboxd_plugin::Manifest;
 use outboxd_store::{Finding, Notify, Store, StoreError, StoreOptions, TopicStats, Verdict};
@@ -24,7 +25,7 @@ pub async fn examine(
         if options.shard.is_none() {
             findings.extend(schedules::examine(options.clone(), folder).await);
         }
-        findings.extend(messages(options, folder, config.retention.delivered).await.unwrap_or_default());
+        findings.extend(messages(options, folder, config).await.unwrap_or_default());
     }
     Ok(findings)
 }
@@ -43,13 +44,17 @@ async fn follow_ups(options: StoreOptions, key: Option<&str>) -> Option<Finding>
 }
 
 /// Reports messages that need an operator. Returns `None` if they cannot be counted.
-async fn messages(options: StoreOptions, folder: &Folder, retention: Option<Duration>) -> Option<Vec<Finding>> {
+async fn messages(options: StoreOptions, folder: &Folder, config: &Config) -> Option<Vec<Finding>> {
     let store = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await.ok()?;
     let topics = store.admin.bounded_stats().await.ok()?;
     let waiting = waiting(&topics, |topic| folder.routes(topic));
-    let retention = retention::examine(&*store.admin, retention).await;
+    let retention = retention::examine(&*store.admin, config.retention.delivered).await;
+    let foreign = environment::foreign_stamp(&*store.admin, config.environment.as_deref()).await.ok()?.map(|stamp| {
+        let advice = format!("set environment = {stamp:?}, or if this is a copy, run \"outboxd environment adopt\"");
+        Finding::fail("environment", format!("the outbox belongs to the environment {stamp:?}"), advice)
+    });
     let orphans = folder.orphans(&*store.admin, &topics).await;
-    Some(std::iter::once(waiting).chain(orphans).chain(retention).collect())
+    Some(std::iter::once(waiting).chain(foreign).chain(orphans).chain(retention).collect())
 }
 
 /// Milliseconds after which a due message counts as late. docs/deploy/alerts.yml uses the same limit.

@@ -36,10 +36,13 @@ impl Folder {
             let name = component.file_stem()?.to_str().filter(|name| !name.starts_with(['.', '_']))?;
             let file = component.with_extension("toml");
             let text = if file.is_file() { input::text_file(file, SETTINGS_BYTES_MAX).ok()? } else { String::new() };
-            rules.parse(name, &text).ok().map(|manifest| (manifest.routing(name), manifest))
+            rules.parse_for(name, &text, &config.secrets).ok().map(|manifest| (manifest.routing(name), manifest))
         });
         let (routing, plugins) = plugins.unzip();
-        let files = paths.iter().filter_map(|path| rules.read(path)).filter(|file| file.flaw != Some(Flaw::Foreign));
+        let files = paths
+            .iter()
+            .filter_map(|path| rules.read_for(path, &config.secrets))
+            .filter(|file| file.flaw != Some(Flaw::Foreign));
         Folder { plugins, routing, files: files.collect(), exists: config.plugins.is_dir() }
     }
 

@@ -38,8 +38,11 @@ pub enum PluginCommand {
         path: PathBuf,
     },
     /// Check whether a relay would load a plugin, and show what it can reach and what it costs
+    ///
+    /// With a directory, it loads all plugins together and runs their test cases, as a relay does. That needs no database
+    /// and no secrets, so you can run it in CI
     Check {
-        /// Component or source file to check. Its manifest is the .toml file of the same name
+        /// Plugin directory, or one component or source file, whose manifest is the .toml file of the same name
         file: PathBuf,
         /// Print JSON
         #[arg(long)]

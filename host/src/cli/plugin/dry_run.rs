@@ -14,7 +14,8 @@ use crate::config::WrongSettings;
 
 pub async fn trial(global: &Global, args: TryArgs) -> anyhow::Result<()> {
     let terms = args.filters.terms();
-    let terms = if args.dead || terms.values("state").is_empty() { terms.with("state", &["dead"]) } else { terms };
+    let names_no_state = terms.values("state").is_empty() && terms.values("failed").is_empty();
+    let terms = if args.dead || names_no_state { terms.with("state", &["dead"]) } else { terms };
     let query = terms.query().map_err(WrongSettings::one)?;
     let store = match args.ids.first() {
         Some(id) => outbox::locate(&mut outbox::all(global).await?, id).await?.0.handle.admin,

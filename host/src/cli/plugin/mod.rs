@@ -4,6 +4,7 @@ mod args;
 mod build;
 mod bundle;
 mod check;
+mod check_folder;
 mod dev;
 mod dry_run;
 mod inputs;
@@ -26,7 +27,9 @@ use crate::config::WrongSettings;
 use crate::config::{Config, OutboxConfig};
 use outboxd_core::DatabaseKind;
 use outboxd_egress::HostPattern;
-use outboxd_plugin::{Content, Golden, Manifest, OnePlugin, PluginOptions, SandboxOptions, read_goldens, read_one};
+use outboxd_plugin::{
+    Content, Golden, ManifestRules, OnePlugin, PluginOptions, SandboxOptions, read_goldens, read_one,
+};
 use outboxd_store::{Notify, Store, StoreOptions};
 
 pub async fn plugin(global: &Global, command: PluginCommand) -> anyhow::Result<()> {
@@ -34,6 +37,7 @@ pub async fn plugin(global: &Global, command: PluginCommand) -> anyhow::Result<(
         PluginCommand::New { name, lang } => new::new(&name, lang),
         PluginCommand::Build(args) => build::build(global, args).await,
         PluginCommand::Dev { path } => dev::dev(global, &path).await,
+        PluginCommand::Check { file, json } if file.is_dir() => check_folder::check(global, &file, json).await,
         PluginCommand::Check { file, json } => check::check(global, &file, json).await,
         PluginCommand::Test { path } => test::test(global, &path).await,
         PluginCommand::Invoke(args) => invoke::invoke(global, args).await,
@@ -89,7 +93,9 @@ async fn load_content(
 ) -> anyhow::Result<OnePlugin> {
     let beside = file.with_extension("toml").display().to_string();
     let text = content.manifest.as_deref().unwrap_or_default();
-    let mut manifest = Manifest::parse(&beside, text, name, &config.ceiling, &config.retry).map_err(WrongSettings)?;
+    let rules = ManifestRules { ceiling: config.ceiling.clone(), default_retry: config.retry.clone() };
+    let mut manifest = rules.parse_with(&beside, name, text, &config.secrets).map_err(WrongSettings)?;
+    manifest.warnings().iter().for_each(|warning| super::output::note(&format!("{beside} {warning}")));
     manifest.grants.hosts.extend(allow);
     let PluginOptions { cache_dir, sandbox, .. } = crate::daemon::plugin_options(config, own_addresses(config).await);
     let secrets = match absent {

@@ -12,7 +12,7 @@ use crate::cli::{output, settings};
 
 /// Tests one component, or every component in a folder.
 pub async fn test(global: &Global, path: &Path) -> anyhow::Result<()> {
-    let config = settings::load_plain(global)?;
+    let config = settings::load_for_plugins(global)?;
     let (mut total, mut failed) = (0, 0);
     for file in components(path)? {
         let goldens = super::goldens(&file)?;

@@ -93,6 +93,22 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
     /// their key. Answers how many.
     async fn purge(&self, state: Finished, older_than: Duration, limit: u32) -> Result<u64, StoreError>;
 
+    /// Deletes those of the messages that are delivered or dead, and returns how many. Discard a dead letter first, since it may
+    /// block its key.
+    async fn erase(&self, _ids: &[MessageId]) -> Result<u64, StoreError> {
+        Err(StoreError::Broken("this store cannot erase messages".into()))
+    }
+
+    /// Returns the environments that the outbox is stamped with. There are two only while the stamp changes.
+    async fn environments(&self) -> Result<Vec<String>, StoreError> {
+        Ok(Vec::new())
+    }
+
+    /// Replaces or removes the stamp.
+    async fn stamp(&self, _environment: Option<&str>) -> Result<(), StoreError> {
+        Err(StoreError::Broken("this store cannot be stamped".into()))
+    }
+
     /// Returns the operations that replay delivered messages.
     fn replays(&self) -> Result<&dyn crate::OutboxReplay, StoreError> {
         Err(StoreError::Broken("this store cannot replay messages".into()))

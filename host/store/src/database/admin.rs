@@ -17,6 +17,9 @@ use crate::{
     SnapshotHolder, SpacedTopic, StoreError, TopicStats, TopicWaits,
 };
 
+/// Starts the key of a stamp in the control table. Its length and its closing quote keep relays from taking it for a cancellation.
+const STAMP: &str = "this outbox belongs to the environment \"";
+
 #[async_trait]
 impl<D: Database> OutboxAdmin for D {
     async fn list(
@@ -83,6 +86,23 @@ impl<D: Database> OutboxAdmin for D {
         let (undeletable, refusals) = self.undeletable();
         let purge = |limit, skip| self.purge_batch(state, older_than, limit, skip);
         past_refused(state, limit, undeletable, refusals, purge).await.inspect(|count| self.made_dead(*count))
+    }
+
+    async fn erase(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        self.change_messages(query!(self.sql().erase, ids)).await
+    }
+
+    async fn environments(&self) -> Result<Vec<String>, StoreError> {
+        let keys: Vec<(Text,)> = self.rows_for(Reader::Claim, query!(self.sql().stamps, STAMP)).await?;
+        Ok(keys.iter().filter_map(|(key,)| Some(key.0.strip_prefix(STAMP)?.strip_suffix('"')?.to_owned())).collect())
+    }
+
+    async fn stamp(&self, environment: Option<&str>) -> Result<(), StoreError> {
+        let key = environment.map(|name| format!("{STAMP}{name}\""));
+        if let Some(key) = &key {
+            self.execute(query!(self.sql().stamp, key)).await?;
+        }
+        self.execute(query!(self.sql().unstamp, STAMP, key.unwrap_or_default())).await.map(drop)
     }
 
     fn replays(&self) -> Result<&dyn OutboxReplay, StoreError> {

@@ -91,6 +91,8 @@ impl<T> AnyRow for T where
 /// Attempts and maintenance use connections that no operator's search can occupy.
 #[derive(Clone, Copy)]
 pub(crate) enum Reader {
+    /// The delivery loop, just before a claim.
+    Claim,
     Attempt,
     Maintenance,
     Operator,

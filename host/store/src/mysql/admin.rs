@@ -39,6 +39,7 @@ impl Database for MySql {
 
     async fn rows_for<T: AnyRow>(&self, reader: Reader, query: Query) -> Result<Vec<T>, StoreError> {
         match reader {
+            Reader::Claim => self.claims.rows(bound(query)).await,
             Reader::Attempt => self.checkpoints.rows(bound(query)).await,
             Reader::Maintenance | Reader::Operator => self.people.rows(bound(query)).await,
         }
@@ -215,7 +216,9 @@ impl Database for MySql {
             true => ("primary", fill!("true")),
             false => ("ended", narrow),
         };
-        let (topics, keys, headers) = (list(topics), list(keys), search.headers_json());
+        let add_header =
+            |all: Sql, (name, value)| fill!(self.sql.has_header, all, format!("$.{}", serde_json::json!(name)), value);
+        let (topics, keys, headers) = (list(topics), list(keys), search.headers.iter().fold(fill!("true"), add_header));
         let contains = search.needle().map_or(fill!("true"), |needle| {
             let calls = fill!("replace(".repeat(needle.replacements.len()));
             let add = |arguments: Sql, [from, to]: &[String; 2]| fill!("?1, ?2, ?3)", arguments, from, to);

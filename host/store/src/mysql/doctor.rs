@@ -59,7 +59,12 @@ async fn look(options: &StoreOptions, snapshot_max: Duration, findings: &mut Vec
     findings.push(compared.remove(0));
     if is_there && server.writable().verdict != Verdict::Fail {
         findings.push(match session.change(fill!(sql.doctor_rights)).await.map_err(StoreError::from) {
-            Ok(_) => Finding::ok("privileges", "this user has all the privileges that a relay needs"),
+            Ok(_) => match session.change(fill!(sql.doctor_record_rights)).await.map_err(StoreError::from) {
+                Ok(_) => Finding::ok("privileges", "this user has all the privileges that a relay needs"),
+                Err(error) => {
+                    Finding::warn("privileges", format!("the audit log or the charts are not kept: {error}"), GRANTS)
+                }
+            },
             Err(StoreError::Broken(error)) => Finding::fail("privileges", error, GRANTS),
             Err(error) => return Err(error),
         });

@@ -38,12 +38,12 @@ crate::statement::statements! {
     depth unorder unorder_keys
     span phases undelivered choose discard finished purge oldest_snapshot
     free_dedup_keys publish_copy publish_draft save saved may_insert
-    scan scope matches contains add_tallies
+    scan scope matches has_header contains add_tallies
     old_replacements
     sleepers lock_sleepers held_first_attempts
     requeue
     versions enable_features record lock_migrations procedure_comment record_revision recorded_revision copy_grants
     endpoint_grant
     poll identity
-    invalid_topic doctor_server doctor_rights catalog
+    invalid_topic doctor_server doctor_rights doctor_record_rights catalog
 }

@@ -181,6 +181,7 @@ impl Postgres {
 
     async fn fetch<T: for<'r> FromRow<'r, PgRow>>(&self, reader: Reader, query: Bound) -> Result<Vec<T>, StoreError> {
         let group = match reader {
+            Reader::Claim => &self.claims,
             Reader::Attempt => &self.checkpoints,
             Reader::Maintenance | Reader::Operator => &self.people,
         };

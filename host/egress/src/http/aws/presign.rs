@@ -16,7 +16,7 @@ const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 pub(crate) const VALID_FOR: Duration = Duration::from_secs(900);
 
 pub(crate) fn msk_token(keys: &AwsKeys, region: &str, now: SystemTime) -> SecretString {
-    let host = format!("kafka.{region}.amazonaws.com");
+    let host = format!("kafka.{region}.{}", aws_domain_of(region));
     let url = presigned(&host, &[("Action", "kafka-cluster:Connect")], keys, [region, "kafka-cluster"], now);
     URL_SAFE_NO_PAD.encode(format!("https://{url}&User-Agent=outboxd%2F{}", env!("CARGO_PKG_VERSION"))).into()
 }
@@ -58,9 +58,19 @@ fn presigned(
     format!("{host}/?{query}&X-Amz-Signature={signature}")
 }
 
+/// Returns the domain of a region's services.
+pub fn aws_domain_of(region: &str) -> &'static str {
+    match region.split('-').next() {
+        Some("cn") => "amazonaws.com.cn",
+        Some("eusc") => "amazonaws.eu",
+        _ => "amazonaws.com",
+    }
+}
+
 /// The region in a name such as `b-1.shop.c2.kafka.eu-west-1.amazonaws.com` or `db.x.eu-west-1.rds.amazonaws.com`.
 pub fn aws_region_of(host: &str) -> Option<&str> {
-    let rest = host.strip_suffix(".amazonaws.com").or_else(|| host.strip_suffix(".amazonaws.com.cn"))?;
+    let rest =
+        [".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu"].iter().find_map(|domain| host.strip_suffix(domain))?;
     let is_region =
         |label: &&str| label.matches('-').count() >= 2 && label.ends_with(|char: char| char.is_ascii_digit());
     rest.rsplit('.').take(2).find(is_region)
@@ -76,6 +86,7 @@ mod tests {
             ("b-1.shop-a-1.c2.kafka.eu-west-1.amazonaws.com", Some("eu-west-1")),
             ("boot-x.c1.kafka-serverless.us-gov-west-1.amazonaws.com", Some("us-gov-west-1")),
             ("shop-db-1.cluster-x.ap-south-2.rds.amazonaws.com", Some("ap-south-2")),
+            ("shop.x.eusc-de-east-1.rds.amazonaws.eu", Some("eusc-de-east-1")),
             ("shop.x.rds.cn-north-1.amazonaws.com.cn", Some("cn-north-1")),
             ("db.eu-west-1.example.com", None),
         ] {

@@ -15,7 +15,9 @@ from (
             and ($9::text[] = '{}' or m.topic = any ($9))
             and ($10::text[] = '{}' or m.key = any ($10))
             and ($11::text[] = '{}' or m.reason = any ($11))
-            and ($12::text is null or m.headers::jsonb @> $12::jsonb)
+            and ($12::text is null or not exists (
+                select from jsonb_each_text($12::jsonb) as h where m.headers::jsonb ->> h.key is distinct from h.value
+            ))
             and ($14::text is null or right(m.id::text, length($14)) = $14)
             and (not $15 or coalesce(m.reason <> 'discarded', m.state = 'dead'))
             and (not $16 or m.available_at > now())

@@ -38,7 +38,11 @@ from (
                 and (?9 = '[]' or m.topic in (select value from json_each(?9)))
                 and (?10 = '[]' or m.key in (select value from json_each(?10)))
                 and (?11 = '[]' or m.reason in (select value from json_each(?11)))
-                and (?12 is null or not exists (select key, value from json_each(?12) except select key, value from json_each(m.headers)))
+                and (?12 is null or not exists (
+                    select key, value from json_each(?12)
+                    except
+                    select key, iif(type in ('true', 'false'), type, cast(value as text)) from json_each(m.headers)
+                ))
                 and (?14 is null or substr(m.id, -length(?14)) = ?14)
                 and (not ?15 or coalesce(m.reason <> 'discarded', m.state = 'dead'))
                 and (not ?16 or m.available_at > round(unixepoch('now', 'subsec') * 1000))

@@ -1,0 +1,51 @@
+//! Keeps a copy of an outbox from delivering. An operator stamps the outbox with its environment, and a dump copies that stamp.
+
+use outboxd_core::State;
+use outboxd_store::{EndpointChange, EndpointFilter, EndpointState, OutboxAdmin, Search, Selection, StoreError};
+
+use super::bulk::{self, Broken, Change};
+use super::find;
+
+/// The longest name that can be stamped. Characters.
+pub const NAME_CHARS_MAX: usize = 100;
+
+/// Fails unless a relay of `environment` may deliver from the outbox.
+pub async fn check(store: &dyn OutboxAdmin, environment: Option<&str>) -> Result<(), StoreError> {
+    let Some(stamp) = foreign_stamp(store, environment).await? else { return Ok(()) };
+    let own = environment.map_or("no environment".into(), |name| format!("the environment {name:?}"));
+    Err(StoreError::Broken(format!(
+        "the outbox belongs to the environment {stamp:?}, but this relay has {own}; if the database is a copy, run \
+         \"outboxd environment adopt --discard-waiting --disable-endpoints\", and otherwise set environment = {stamp:?}"
+    )))
+}
+
+/// Returns the outbox's stamp, if it has one that is not `environment`.
+pub async fn foreign_stamp(store: &dyn OutboxAdmin, environment: Option<&str>) -> Result<Option<String>, StoreError> {
+    Ok(store.environments().await?.into_iter().find(|stamp| Some(stamp.as_str()) != environment))
+}
+
+/// Discards every unfinished message, and returns how many.
+pub async fn discard_waiting(store: &dyn OutboxAdmin, progress: &(dyn Fn(u64) + Sync)) -> Result<u64, Broken> {
+    let states = vec![State::Pending, State::Processing, State::Held];
+    let ids =
+        find::all(store, &Search { states: states.clone(), ..Search::default() }.into(), None, usize::MAX).await?;
+    Ok(bulk::change(store, Change::Discard, &Selection::InStates { ids, states }, u64::MAX, progress).await?.changed)
+}
+
+/// Disables every enabled endpoint, and returns how many.
+pub async fn disable_endpoints(store: &dyn OutboxAdmin) -> Result<u64, StoreError> {
+    if !store.schema().await?.has_endpoints {
+        return Ok(0);
+    }
+    let enabled = EndpointFilter { tenant: None, state: Some(EndpointState::Enabled) };
+    let disable = EndpointChange::Disable { reason: "the outbox is a copy from another environment".into() };
+    let (mut after, mut count) = (None, 0);
+    loop {
+        let mut page = store.list_endpoints(&enabled, after.as_deref(), bulk::BATCH).await?;
+        for endpoint in &page {
+            count += u64::from(store.change_endpoint(&endpoint.id, &disable).await?);
+        }
+        let Some(last) = page.pop() else { return Ok(count) };
+        after = Some(last.id);
+    }
+}

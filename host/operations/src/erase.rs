@@ -1,0 +1,133 @@
+//! Deletes the messages that match a filter, at any age and together with their copies.
+//!
+//! A copy has another topic or key than its original, which may be gone already. So each is judged by its own lineage.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use outboxd_core::endpoint_rules::TENANT_HEADER;
+use outboxd_core::{Lineage, MessageId, ORIGINAL_HEADER, Routing, State, TenantSource};
+use outboxd_store::{Extent, OutboxAdmin, Search, Selection, StoreError};
+
+use super::bulk::{BATCH, Broken};
+use super::find::{COUNT_MAX, Scan};
+
+/// A filter. A message must match each part that is given.
+#[derive(Clone, Debug, Default)]
+pub struct Erasure {
+    /// Its topics and keys also match those of a copy's original.
+    pub search: Search,
+    /// A tenant, and the plugins whose `endpoints` say how a message names one.
+    pub tenant: Option<(String, Vec<Routing>)>,
+}
+
+/// The messages that match.
+#[derive(Debug, Default)]
+pub struct Matches {
+    pub finished: BTreeSet<MessageId>,
+    /// Pending, held or in flight.
+    pub waiting: BTreeSet<MessageId>,
+}
+
+impl Erasure {
+    /// Reads the whole outbox. `progress` gets the number of matches so far.
+    pub async fn find(&self, store: &dyn OutboxAdmin, progress: &(dyn Fn(u64) + Sync)) -> Result<Matches, StoreError> {
+        let mut matches = Matches::default();
+        for search in self.searches() {
+            let mut scan = Scan::new(store, &search.into(), None).await?;
+            while let Some(ids) = scan.next(COUNT_MAX).await? {
+                for ids in ids.chunks(BATCH as usize) {
+                    self.add(store, ids, &mut matches).await?;
+                }
+                progress((matches.finished.len() + matches.waiting.len()) as u64);
+            }
+        }
+        Ok(matches)
+    }
+
+    async fn add(&self, store: &dyn OutboxAdmin, ids: &[MessageId], matches: &mut Matches) -> Result<(), StoreError> {
+        let facts = store.replays()?.replay_facts(ids).await?;
+        let by_id: HashMap<_, _> = facts.iter().map(|facts| (facts.id.to_string(), facts)).collect();
+        for message in store.listed(ids, Extent::CAUSES).await?.into_iter().map(|listed| listed.summary) {
+            let found = by_id
+                .get(&message.id)
+                .filter(|facts| self.matches(&message.topic, message.key.as_deref(), &facts.headers));
+            let is_finished = matches!(message.state.parse(), Ok(State::Delivered | State::Dead));
+            if is_finished { &mut matches.finished } else { &mut matches.waiting }.extend(found.map(|facts| facts.id));
+        }
+        Ok(())
+    }
+
+    /// Returns searches that together find at least the matches.
+    fn searches(&self) -> Vec<Search> {
+        let any = Search { topics: vec![], keys: vec![], ..self.search.clone() };
+        let by_header = |(name, value): (String, String)| {
+            let headers = BTreeMap::from_iter([(name, value)].into_iter().chain(any.headers.clone()));
+            Search { headers, ..any.clone() }
+        };
+        let by_key =
+            |key: &String| [Search { keys: vec![key.clone()], ..any.clone() }, by_header(Lineage::header_of_key(key))];
+        let mut searches: Vec<Search> = match &self.tenant {
+            _ if !self.search.keys.is_empty() => self.search.keys.iter().flat_map(by_key).collect(),
+            Some((tenant, plugins)) => {
+                let by_source =
+                    plugins.iter().filter_map(|plugin| plugin.tenant.as_ref()).flat_map(|source| match source {
+                        TenantSource::Header(name) => vec![by_header((name.clone(), tenant.clone()))],
+                        TenantSource::Key => by_key(tenant).into(),
+                    });
+                by_source.chain([by_header((TENANT_HEADER.into(), tenant.clone()))]).collect()
+            }
+            None if any.headers.is_empty() => {
+                vec![self.search.clone(), Search { text: Some(ORIGINAL_HEADER.into()), ..any.clone() }]
+            }
+            None => vec![any.clone()],
+        };
+        searches.dedup();
+        searches
+    }
+
+    /// The searches have compared the headers, the state and the time.
+    fn matches(&self, topic: &str, key: Option<&str>, headers: &[(String, String)]) -> bool {
+        let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+        let (first_topic, first_key) =
+            Lineage::decode(topic, key, header).original().map_or((topic, key), |of| (of.topic, of.key));
+        let is_among = |wanted: &[String], values: [Option<&str>; 2]| {
+            wanted.is_empty() || wanted.iter().any(|one| values.contains(&Some(one)))
+        };
+        let is_tenants = |(tenant, plugins): &(String, Vec<Routing>)| {
+            let names_it = |plugin: &Routing| match &plugin.tenant {
+                // In other topics, a key is something else.
+                Some(TenantSource::Key) if !plugin.owns(first_topic) && !plugin.subscribes_to(first_topic) => false,
+                source => source.as_ref().and_then(|source| source.of(first_key, headers)) == Some(tenant),
+            };
+            header(TENANT_HEADER) == Some(tenant) || plugins.iter().any(names_it)
+        };
+        is_among(&self.search.topics, [Some(topic), Some(first_topic)])
+            && is_among(&self.search.keys, [key, first_key])
+            && self.tenant.as_ref().is_none_or(is_tenants)
+    }
+}
+
+/// Deletes the messages, and returns how many. Each is discarded first, which lets its key continue. Unless
+/// `includes_waiting`, a dead letter that has been redriven meanwhile stays.
+pub async fn erase(
+    store: &dyn OutboxAdmin,
+    ids: &[MessageId],
+    includes_waiting: bool,
+    progress: &(dyn Fn(u64) + Sync),
+) -> Result<u64, Broken> {
+    let states = if includes_waiting {
+        vec![State::Dead, State::Pending, State::Held, State::Processing]
+    } else {
+        vec![State::Dead]
+    };
+    let mut changed = 0;
+    for ids in ids.chunks(BATCH as usize) {
+        let erased = async {
+            store.discard(&Selection::InStates { ids: ids.into(), states: states.clone() }, BATCH).await?;
+            store.erase(ids).await
+        };
+        changed += erased.await.map_err(|error| Broken { changed, error })?;
+        progress(changed);
+    }
+    Ok(changed)
+}

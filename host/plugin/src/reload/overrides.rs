@@ -1,0 +1,86 @@
+//! Applies `[plugin.NAME]` of outboxd.toml to a manifest, so that one plugin folder serves every environment. Pure.
+
+use std::time::Duration;
+
+use outboxd_base::toml_reader::{ConfigError, plain_table};
+use outboxd_egress::secrets::Secrets;
+use toml::{Table, Value};
+
+use super::manifests::ManifestRules;
+use crate::manifest::{Ceiling, Manifest};
+
+impl ManifestRules {
+    /// Parses the manifest of the plugin `name` with the overrides that `secrets` carry. Errors cite `file`.
+    pub fn parse_with(
+        &self,
+        file: &str,
+        name: &str,
+        text: &str,
+        secrets: &Secrets,
+    ) -> Result<Manifest, Vec<ConfigError>> {
+        let parse = |file: &str, text: &str| Manifest::parse(file, text, name, &self.ceiling, &self.default_retry);
+        let Some(overrides) = secrets.overrides().get(name) else { return parse(file, text) };
+        // The manifest's own mistakes are found first, because only they have line numbers.
+        as_written(file, name, text)?;
+        let mut merged = plain_table(text).unwrap_or_default();
+        merge(&mut merged, plain_table(overrides).unwrap_or_default());
+        let without_lines =
+            |errors: Vec<ConfigError>| errors.into_iter().map(|error| ConfigError { line: 0, ..error }).collect();
+        parse(&format!("{file} with [plugin.{name}] of outboxd.toml"), &merged.to_string()).map_err(without_lines)
+    }
+}
+
+/// Parses a manifest without overrides. `[sandbox]` doesn't apply, since it need not allow another environment's hosts.
+pub(super) fn as_written(file: &str, name: &str, text: &str) -> Result<Manifest, Vec<ConfigError>> {
+    let tcp =
+        plain_table(text).and_then(|table| table.get("grants")?.get("tcp")?.as_array().cloned()).unwrap_or_default();
+    let anything = Ceiling {
+        private_networks: ["0.0.0.0/0", "::/0"].iter().filter_map(|network| network.parse().ok()).collect(),
+        tcp: tcp.iter().filter_map(|peer| outboxd_egress::TcpPeer::parse(peer.as_str()?).ok()).collect(),
+        cpu: Duration::MAX,
+        deadline: Duration::MAX,
+        ..Ceiling::default()
+    };
+    let any_base = outboxd_core::RetryPolicy::default();
+    let backoff = outboxd_core::Backoff { base: Duration::ZERO, max: Duration::MAX, ..any_base.backoff };
+    Manifest::parse(file, text, name, &anything, &outboxd_core::RetryPolicy { backoff, ..any_base })
+}
+
+fn merge(table: &mut Table, overrides: Table) {
+    for (key, value) in overrides {
+        match (table.get_mut(&key), value) {
+            (Some(Value::Table(inner)), Value::Table(overrides)) => merge(inner, overrides),
+            // A credential's grant may be a table, whose other keys stay.
+            (Some(Value::Table(grant)), hosts @ Value::Array(_)) => drop(grant.insert("hosts".into(), hosts)),
+            (_, value) => drop(table.insert(key, value)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LAPTOP: &str =
+        "grants.hosts = ['http://127.0.0.1:9000']\nsettings = { url = 'http://127.0.0.1:9000', method = 'PUT' }";
+
+    fn parse(text: &str, overrides: &str) -> Result<Manifest, String> {
+        let secrets = Secrets::default().with_overrides([("shop".into(), overrides.into())].into());
+        ManifestRules::default().parse_with("shop.toml", "shop", text, &secrets).map_err(|errors| errors[0].to_string())
+    }
+
+    #[test]
+    fn overrides_replace_single_keys_and_only_the_result_must_fit_the_sandbox() {
+        let manifest =
+            parse(LAPTOP, "settings.url = 'https://a.example/x'\ngrants.hosts = ['https://a.example']").unwrap();
+
+        assert_eq!(Vec::from_iter(manifest.settings.values()), ["PUT", "https://a.example/x"]);
+        assert_eq!(Vec::from_iter(manifest.grants.hosts.iter().map(ToString::to_string)), ["https://a.example"]);
+        assert!(
+            parse(LAPTOP, "settings.a = 'b'")
+                .unwrap_err()
+                .starts_with("shop.toml with [plugin.shop] of outboxd.toml: ")
+        );
+        assert!(parse("\ntopcs = []", "settings.a = 'b'").unwrap_err().starts_with("shop.toml:2: "));
+    }
+}

@@ -1,0 +1,5 @@
+-- Deletes finished messages: ?1 ids.
+delete m
+from {table} as m force index (primary)
+where m.id in (?1)
+    and m.state in ('delivered', 'dead')

@@ -1,0 +1,192 @@
+//! Checking a plugin folder, settings per environment, and the stamp that keeps a copy of an outbox from delivering.
+
+use outboxd_test_support::receiver::Receiver;
+use outboxd_test_support::sql::{execute, number};
+use outboxd_test_support::stage::{Finished, Stage};
+
+use crate::on_every_database;
+
+on_every_database! {
+    only_the_stamped_environment_delivers_until_a_copy_is_adopted,
+}
+
+const HANDLER: &str = "import { post, setting } from 'outboxd'; export function handle() { post(setting('url'), {}); }";
+
+fn write(stage: &Stage, file: &str, text: &str) {
+    let path = stage.plugins().join(file);
+    std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+    std::fs::write(path, text).unwrap();
+}
+
+fn with(stage: &Stage, variables: &[(&str, &str)], line: &str) -> Finished {
+    let output = stage.command(&Vec::from_iter(line.split(' '))).envs(variables.iter().copied()).output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    Finished { status: output.status, stdout: text(output.stdout), stderr: text(output.stderr) }
+}
+
+fn built_in(name: &str, rest: &str) -> String {
+    format!("component = 'builtin:{name}'\n{rest}")
+}
+
+#[test]
+fn the_check_of_a_folder_fails_on_each_thing_that_a_relay_rejects() {
+    let granted = "grants.hosts = ['https://a.example']\nsettings.url = 'https://a.example/'";
+    for (file, text, words) in [
+        ("b.ts", "export function handle() { const = 1; }".into(), "b.ts"),
+        ("a.tests/fails.json", r#"{"expect": {"outcome": "cancel"}}"#.into(), "test case fails.json"),
+        ("b.toml", "topics = ['b']".into(), "has no component"),
+        ("b.toml", built_in("print", "topics = ['a']"), "topic"),
+        ("b.toml", built_in("webhook", &format!("{granted}\nsettings.timeout = '5s'")), "unknown setting \"timeout\""),
+        ("b.toml", built_in("webhook", "settings.url = 'https://a.example/'"), "is not granted"),
+        ("b.toml", built_in("webhook", &format!("{granted}\nsettings.secret = 'KEY'")), "\"KEY\""),
+        ("b.toml", built_in("broker", "settings.broker = 'events'"), "is not granted"),
+        ("b.toml", built_in("smtp", "settings.broker = 'mail'"), "from"),
+        ("b.toml", built_in("aws", "settings.queue = 'a'"), "queue"),
+        ("b.toml", built_in("redis", ""), "broker"),
+    ] {
+        let stage = Stage::sqlite();
+        write(&stage, "a.ts", "export function handle() {}");
+        write(&stage, file, &text);
+
+        let checked = stage.outboxd(&["plugin", "check", "plugins"]);
+
+        let failure = checked.stdout.lines().find(|line| line.starts_with("FAILED")).unwrap_or_default();
+        assert!(failure.contains(words), "{text}: {}", checked.stdout);
+        checked.fails(1);
+    }
+}
+
+#[test]
+fn the_check_needs_no_database_or_secret_and_warns_of_what_is_never_used() {
+    let stage = Stage::sqlite();
+    let config = "database = { env = 'UNSET' }\nsecrets.KEY = { env = 'UNSET' }\nbrokers.mail.url = { env = 'UNSET' }";
+    std::fs::write(stage.config(), config).unwrap();
+    let signed = "grants = { hosts = ['https://*.example'], secrets.KEY = [] }\nsettings = { url = 'https://{key}.example', secret = 'KEY' }";
+    write(&stage, "signed.toml", &built_in("webhook", signed));
+    let mail = "grants.brokers.mail = ['a@b.example']\nsettings = { broker = 'mail', from = 'a@b.example', to = 'c@b.example', subject = 'a', text = 'b' }";
+    write(&stage, "mail.toml", &built_in("smtp", mail));
+    stage.install_verbs("");
+    for file in ["shop.ts", "verbs.ts", "billing/invoices.ts"] {
+        write(&stage, file, HANDLER);
+    }
+    write(&stage, "shop.toml", "[settings]\nordered = true");
+
+    let checked = stage.outboxd(&["plugin", "check", "plugins"]).ok();
+
+    for words in [
+        "ok      signed",
+        "ok      mail",
+        "\"verbs.ts\" is not loaded",
+        "invoices.ts\" is not loaded",
+        "\"ordered\" under",
+    ] {
+        assert!(checked.contains(words), "{checked}");
+    }
+    assert_eq!(checked.matches("WARNING").count(), 3, "{checked}");
+}
+
+#[test]
+fn a_relay_uses_its_environments_settings_and_test_cases_use_their_own() {
+    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    write(&stage, "shop.ts", HANDLER);
+    // `[sandbox]` doesn't allow this address.
+    write(
+        &stage,
+        "shop.toml",
+        "subscribe = ['orders']\ngrants.hosts = ['http://10.0.0.7']\nsettings.url = 'http://10.0.0.7/'",
+    );
+    for (name, settings, url) in
+        [("old", "{}", "http://10.0.0.7/"), ("own", r#"{"url": "https://own.example/"}"#, "https://own.example/")]
+    {
+        let expect = format!(r#"{{"outcome": "success", "requests": [{{"method": "POST", "url": "{url}"}}]}}"#);
+        write(
+            &stage,
+            &format!("shop.tests/{name}.json"),
+            &format!(r#"{{"settings": {settings}, "replies": [{{}}], "expect": {expect}}}"#),
+        );
+    }
+    stage.configure("[plugin.shop]\nsettings.url = { env = 'URL' }\ngrants.hosts = { env = 'HOSTS' }");
+    let (url, hosts) = (receiver.url("/staging"), format!("https://a.example, {}", receiver.url("")));
+    let variables = [("URL", &*url), ("HOSTS", &*hosts)];
+    stage.publish("orders", "1");
+
+    assert!(with(&stage, &[], "run --once").fails(2).contains("\"URL\" is not set"));
+    assert!(with(&stage, &variables, "run --check").ok().contains(&url));
+    for line in ["plugin check plugins", "plugin test plugins", "run --once"] {
+        with(&stage, &variables, line).ok();
+    }
+
+    assert_eq!(receiver.received()[0].path, "/staging");
+    stage.replace_setting("plugin.shop", "plugin.shpo");
+    assert!(
+        with(&stage, &variables, "plugin check plugins")
+            .stdout
+            .contains("[plugin.shpo] of outboxd.toml names no plugin")
+    );
+}
+
+#[test]
+fn a_test_case_runs_on_its_own_clock_or_else_on_the_real_one_or_at_its_creation() {
+    let stage = Stage::sqlite();
+    let handler = "import { cancel } from 'outboxd'; export function handle(m) { if (Date.now() - m.createdAtMs > 60000) throw cancel('old'); }";
+    write(&stage, "code.ts", handler);
+    for (clock, outcome, passes) in [
+        ("", "success", true),
+        ("", "cancel", true),
+        (r#""now_ms": 1000000,"#, "cancel", false),
+        (r#""now_ms": 2000000,"#, "cancel", true),
+    ] {
+        let case =
+            format!(r#"{{{clock} "message": {{"created_at_ms": 1000000}}, "expect": {{"outcome": "{outcome}"}}}}"#);
+        write(&stage, "code.tests/a.json", &case);
+
+        assert_eq!(stage.outboxd(&["plugin", "check", "plugins"]).status.success(), passes, "{case}");
+    }
+}
+
+fn only_the_stamped_environment_delivers_until_a_copy_is_adopted(stage: Stage) {
+    let of = |environment, line| with(&stage, &[("OUTBOXD_ENVIRONMENT", environment)], line);
+    write(&stage, "orders.toml", &built_in("print", ""));
+    stage.outboxd(&["endpoints", "add", "acme", "https://acme.example"]).ok();
+    of("production", "environment stamp").ok();
+    let delivered = stage.publish("orders", "1");
+    of("production", "run --once").ok();
+    let waiting = stage.publish("orders", "2");
+
+    for environment in ["staging", ""] {
+        assert!(of(environment, "run --once").fails(1).contains("outboxd environment adopt"));
+    }
+    assert!(of("staging", "doctor").stdout.contains("belongs to the environment \"production\""));
+    of("staging", "environment stamp").fails(1);
+    of("staging", "environment adopt --discard-waiting").fails(2);
+    of("production", "environment adopt --discard-waiting --yes").fails(1);
+    assert_eq!(stage.show(&waiting)["state"], "pending");
+    of("staging", "environment adopt --discard-waiting --disable-endpoints --yes").ok();
+
+    of("staging", "run --once").ok();
+    of("production", "run --once").fails(1);
+    assert_eq!([&stage.show(&delivered)["state"], &stage.show(&waiting)["reason"]], ["delivered", "discarded"]);
+    assert_eq!(number(&stage.database, "select count(*) from outbox_endpoints where state = 'disabled'"), 1);
+    assert!(of("", "environment adopt --yes").ok().contains("has no stamp"));
+}
+
+#[test]
+fn a_running_relay_stops_at_another_environments_stamp_with_one_outbox_or_several() {
+    for has_several in [false, true] {
+        let stage = Stage::sqlite();
+        if has_several {
+            stage.replace_setting("database = ", "outboxes.main.database = ");
+        }
+        write(&stage, "orders.toml", &built_in("print", ""));
+        let relay = stage.relay();
+        relay.wait_for_log(if has_several { "delivering from table" } else { "delivering from" });
+
+        with(&stage, &[("OUTBOXD_ENVIRONMENT", "production")], "environment stamp").ok();
+        let id = stage.publish("orders", "1");
+
+        relay.wait_for_log("belongs to the environment");
+        assert_eq!(stage.show(&id)["attempts"], 0);
+        execute(&stage.database, "delete from outbox_control");
+        stage.wait_until(&id, "delivered");
+    }
+}

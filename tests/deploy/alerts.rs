@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use outboxd_test_support::http::get;
 use outboxd_test_support::postgres::TestPostgres;
-use outboxd_test_support::process::Starter;
+use outboxd_test_support::process::{SIGCONT, SIGSTOP, Starter};
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::sql::{Session, execute};
 use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
@@ -128,9 +128,9 @@ fn each_alert_fires_when_its_condition_happens_and_not_before() {
     prometheus.expect("DeadLetters");
     prometheus.expect_quiet(Duration::ZERO);
     // A failed scrape makes the counter of dead letters stale.
-    main.signal(libc::SIGSTOP);
+    main.signal(SIGSTOP);
     std::thread::sleep(Duration::from_millis(1200));
-    main.signal(libc::SIGCONT);
+    main.signal(SIGCONT);
     prometheus.expect_quiet(Duration::from_secs(15));
 
     receiver.answer(|_| Answer::status(500));

@@ -73,9 +73,9 @@ pub enum Command {
     /// Count each topic's messages by state
     #[command(visible_alias = "status", alias = "topics")]
     Stats(StatsArgs),
-    /// Replay dead letters
+    /// Give dead letters a fresh set of attempts
     ///
-    /// To replay a discarded message, pass its ID or --reason discarded. For pending messages, use "outboxd messages
+    /// To redrive a discarded message, pass its ID or --reason discarded. For pending messages, use "outboxd messages
     /// retry-now"
     #[command(visible_alias = "retry")]
     Redrive(super::act::RedriveArgs),

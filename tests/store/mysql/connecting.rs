@@ -28,6 +28,9 @@ async fn the_rights_of_the_docs_are_enough_and_a_missing_one_is_named() {
     assert_eq!(failures(&relay).await, "");
     store.execute(&outbox.missing_insert().await.unwrap().expect("only follow-ups need the right")).await.unwrap();
     assert_eq!(outbox.missing_insert().await.unwrap(), None);
+    store.execute(&format!("revoke insert on outbox_tallies from relay_{}@localhost", database(&store))).await.unwrap();
+    let findings = outboxd_store::examine(&relay, std::time::Duration::from_secs(60)).await.unwrap();
+    assert!(format!("{findings:?}").contains("outbox_tallies"), "{findings:?}");
     store.execute(&format!("revoke delete on outbox_keys from relay_{}@localhost", database(&store))).await.unwrap();
     let failures = failures(&relay).await;
     assert!(failures.starts_with("privileges: DELETE") && failures.contains("outbox_keys"), "{failures}");

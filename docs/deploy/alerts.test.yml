@@ -238,3 +238,15 @@ tests:
             exp_annotations:
               summary: "every customer endpoint that gets messages is failing; check the relays' network, DNS and proxy"
               page: "https://outboxd.example/endpoints"
+  - interval: 1m
+    input_series:
+      - { series: 'outboxd_settles_fenced_total{job="production", instance="a"}', values: '0x5 stale' }
+      - { series: 'outboxd_settles_fenced_total{job="staging", instance="b"}', values: '0x20' }
+    alert_rule_test:
+      - alertname: OutboxdNoRelay
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: page, job: production }
+            exp_annotations:
+              summary: "no relay is running in job production"
+              page: "http://127.0.0.1:8787/"

@@ -12,12 +12,16 @@ groups:
           summary: "relay {{ $labels.instance }} is down"
           page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
       - alert: OutboxdNoRelay
-        # A target that service discovery has removed has no `up`.
-        expr: absent(outboxd_settles_fenced_total)
+        # A target that service discovery has removed has no `up`. The second part is for one of several jobs.
+        expr: >-
+          absent(outboxd_settles_fenced_total)
+          or
+          count by (job) (last_over_time(outboxd_settles_fenced_total[1h])) and on () outboxd_settles_fenced_total
+          unless count by (job) (outboxd_settles_fenced_total)
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "no relay is running"
+          summary: "no relay is running{{ with $labels.job }} in job {{ . }}{{ end }}"
           page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
       - alert: OutboxdDatabaseDown
         expr: outboxd_database_up == 0

@@ -53,7 +53,7 @@ fn a_played_broker_has_the_rules_of_its_protocol() {
 #[test]
 fn a_send_needs_its_grant_and_spends_the_calls_budget() {
     for (line, instead, outcome, error) in [
-        ("events = [", "other = [", "retry", "is not granted"),
+        ("events = [\"*", "events = [\"orders.*", "retry", "is not granted"),
         ("concurrency = 16", "upload = \"8B\"", "cancel", "limits.upload"),
     ] {
         let golden = json!({"expect": {"outcome": outcome, "error": error, "sends": []}});

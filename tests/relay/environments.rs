@@ -37,7 +37,7 @@ fn the_check_of_a_folder_fails_on_each_thing_that_a_relay_rejects() {
         ("b.toml", "topics = ['b']".into(), "has no component"),
         ("b.toml", built_in("print", "topics = ['a']"), "topic"),
         ("b.toml", built_in("webhook", &format!("{granted}\nsettings.timeout = '5s'")), "unknown setting \"timeout\""),
-        ("b.toml", built_in("webhook", "settings.url = 'https://a.example/'"), "is not granted"),
+        ("b.toml", built_in("webhook", "settings.url = 'https://a.example/{key}'"), "is not granted"),
         ("b.toml", built_in("webhook", &format!("{granted}\nsettings.secret = 'KEY'")), "\"KEY\""),
         ("b.toml", built_in("broker", "settings.broker = 'events'"), "is not granted"),
         ("b.toml", built_in("smtp", "settings.broker = 'mail'"), "from"),
@@ -65,7 +65,7 @@ fn the_check_needs_no_database_or_secret_and_warns_of_what_is_never_used() {
     write(&stage, "signed.toml", &built_in("webhook", signed));
     let mail = "grants.brokers.mail = ['a@b.example']\nsettings = { broker = 'mail', from = 'a@b.example', to = 'c@b.example', subject = 'a', text = 'b' }";
     write(&stage, "mail.toml", &built_in("smtp", mail));
-    stage.install_verbs("");
+    stage.install("verbs", &outboxd_test_support::guests::guest("verbs"), "");
     for file in ["shop.ts", "verbs.ts", "billing/invoices.ts"] {
         write(&stage, file, HANDLER);
     }
@@ -111,7 +111,8 @@ fn a_relay_uses_its_environments_settings_and_test_cases_use_their_own() {
     stage.publish("orders", "1");
 
     assert!(with(&stage, &[], "run --once").fails(2).contains("\"URL\" is not set"));
-    assert!(with(&stage, &variables, "run --check").ok().contains(&url));
+    assert!(with(&stage, &[], "plugin check plugins").ok().contains("checked without its overrides"));
+    assert!(!with(&stage, &variables, "run --check").ok().contains(&url));
     for line in ["plugin check plugins", "plugin test plugins", "run --once"] {
         with(&stage, &variables, line).ok();
     }
@@ -159,7 +160,9 @@ fn only_the_stamped_environment_delivers_until_a_copy_is_adopted(stage: Stage) {
     assert!(of("staging", "doctor").stdout.contains("belongs to the environment \"production\""));
     of("staging", "environment stamp").fails(1);
     of("staging", "environment adopt --discard-waiting").fails(2);
-    of("production", "environment adopt --discard-waiting --yes").fails(1);
+    for environment in ["production", ""] {
+        of(environment, "environment adopt --discard-waiting --yes").fails(1);
+    }
     assert_eq!(stage.show(&waiting)["state"], "pending");
     of("staging", "environment adopt --discard-waiting --disable-endpoints --yes").ok();
 

@@ -77,7 +77,7 @@ fn the_fields_of_every_json_output_stay_as_they_are() {
     assert_eq!(json("messages show", &[&id]), of_one.join(" "));
     assert_eq!(
         json("stats", &[]),
-        "[].blocked_keys [].dead [].delivered [].delivered_is_estimate [].discarded [].held [].last_error [].oldest_due_ms [].parked [].paused [].pending [].processing \
+        "[].blocked_keys [].dead [].delivered [].delivered_is_estimate [].discarded [].held [].is_estimate [].last_error [].oldest_due_ms [].parked [].paused [].pending [].processing \
          [].resting_keys [].scheduled [].topic [].unrouted"
     );
     assert_eq!(

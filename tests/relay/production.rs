@@ -41,7 +41,7 @@ fn a_concurrency_above_the_pools_size_is_capped_with_a_warning() {
 
     let finished = stage.outboxd(&["run", "--once"]);
 
-    assert!(finished.stderr.contains("has room for 2000 calls"), "{}", finished.stderr);
+    assert!(finished.stderr.contains("has room for 1900 calls"), "{}", finished.stderr);
     finished.ok();
 }
 

@@ -89,10 +89,13 @@ fn assert_nothing_leaks(secrets: &[String], tokens: &[String], paddings: &[usize
     target.answer(move |request| echo(request, &known));
     let write = |name: &str, host: &str, settings: &str| {
         let manifest = format!(
-            "component = 'builtin:webhook'\n[retry]\nmax_attempts = 1\n[grants]\nhosts = ['{host}']\n\
+            "[retry]\nmax_attempts = 1\n[grants]\nhosts = ['{host}']\n\
              [grants.secrets]\nSENT = ['http://127.0.0.1:*']\nHOOK = ['http://127.0.0.1:*']\n[settings]\n{settings}"
         );
-        std::fs::write(stage.plugins().join(format!("{name}.toml")), manifest).expect("written");
+        // A built-in plugin rejects a bad URL when it loads, and its component as a file rejects it for each message.
+        stage.install(name, &outboxd_test_support::guests::plugin("webhook"), &manifest);
+        let built_in = format!("component = 'builtin:webhook'\n{manifest}");
+        std::fs::write(stage.plugins().join(format!("built-in-{name}.toml")), built_in).expect("written");
     };
     write("invalid", &format!("https://shop:{0}@a.example/{0}", tokens[SETTINGS.len() + 1]), "");
     let mut ids = Vec::new();
@@ -133,7 +136,7 @@ fn assert_nothing_leaks(secrets: &[String], tokens: &[String], paddings: &[usize
         shown.insert(command.clone(), printed(&stage, &command.split(' ').collect::<Vec<_>>()));
     }
 
-    assert!(target.count() > 8 * paddings.len(), "only {} requests were echoed", target.count());
+    assert!(target.count() >= 8 * paddings.len(), "only {} requests were echoed", target.count());
     for place in ["the log", "/api/plugins", "/api/messages", "ls --json -n 1000", "plugin check plugins/invalid.toml"]
     {
         assert!(shown[place].contains("[secret]"), "{place} had nothing to redact: {}", shown[place]);

@@ -165,15 +165,8 @@ fn the_host_signs_only_with_granted_keys() {
         (format!("{whole}access_key_id = \"A:B\""), "the header authorization must read {{aws-sigv4:"),
     ] {
         let stage = Stage::sqlite();
-        let id = publish_order(&stage);
 
-        let _relay = relay(&stage, &manifest, &moto.account.user);
-
-        assert!(
-            wait_for(PATIENCE, || stage.show(&id)["last_error"].to_string().contains(said)),
-            "{:#}",
-            stage.show(&id)
-        );
+        relay(&stage, &manifest, &moto.account.user).wait_for_log(said);
     }
 }
 

@@ -105,9 +105,9 @@ fn a_setting_that_a_broker_would_ignore_is_named() {
     let redis = Redis::start();
     let stage = stage_with_a_broker(&redis, "length = \"10\"");
 
-    let said = stage.outboxd(&["plugin", "invoke", "plugins/redis.toml", "--payload", "{}"]).stdout;
+    let said = stage.outboxd(&["plugin", "invoke", "plugins/redis.toml", "--payload", "{}"]).stderr;
 
-    assert!(said.contains("retry: setting `length` has no effect with `broker`"), "{said}");
+    assert!(said.contains("setting `length` has no effect with `broker`"), "{said}");
 }
 
 #[test]

@@ -55,7 +55,7 @@ fn run_many(scenario: world::Scenario) -> Seen {
     let mut seen = Seen::default();
     let seeds_min = match scenario {
         // Each seed is several chaos runs.
-        world::Scenario::Fleet => SEEDS_MIN / 15,
+        world::Scenario::Fleet => SEEDS_MIN / 12,
         // These have few rare paths.
         world::Scenario::Calm | world::Scenario::Poison => SEEDS_MIN / 4,
         _ => SEEDS_MIN,

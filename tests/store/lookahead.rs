@@ -52,15 +52,18 @@ impl TestStore {
 
 async fn a_lone_message_overtakes_the_backlogs_of_other_keys(store: TestStore) {
     for order in ORDERS {
-        for messages_behind in [0, 1000] {
+        for (backlog, messages_behind, first_max) in [(3000, 0, 1000), (3000, 1000, 1000), (0, 0, 100)] {
             store.clear().await;
-            store.fill_keys("busy", 25, 3000).await;
+            store.fill_keys("busy", 25, backlog).await;
+            // These alone fit into one window.
+            let keys = Vec::from_iter((0..180).map(|n| format!("busy{}", n % 25)));
+            store.publish_keyed(&Vec::from_iter(keys.iter().map(String::as_str))).await;
             store.publish_keyed(&["lone"]).await;
             store.fill_keys("busy", 25, messages_behind).await;
 
             let first = store.deliver_until_lone(order).await;
 
-            assert!(first < 1000, "{order:?}: it waited for {first} messages, with {messages_behind} behind it");
+            assert!(first < first_max, "{order:?}: it waited for {first} messages, with {messages_behind} behind it");
         }
     }
 }

@@ -30,7 +30,7 @@ impl BrokerOptions {
         let Some((_, protocol, tls, port)) = SCHEMES.into_iter().find(|(known, ..)| *known == scheme) else {
             return Err(format!("must begin with one of {}://", SCHEMES.map(|(scheme, ..)| scheme).join("://, ")));
         };
-        let rest = &joined(scheme, rest)?;
+        let rest = &*joined(scheme, rest)?;
         let (login, rest) = match rest.rsplit_once('@') {
             Some((text, rest)) => (login(text, protocol)?, rest),
             None => (Login::default(), rest),

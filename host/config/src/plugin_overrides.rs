@@ -1,18 +1,23 @@
 //! Reads `[plugin.NAME]`: the settings and hosts of a plugin that differ between environments.
 
-use std::collections::BTreeMap;
+use std::cell::Cell;
 
 use outboxd_base::toml_reader::Reader;
+use outboxd_plugin::Secrets;
 use secrecy::ExposeSecret as _;
 use toml::{Table, Value};
 
 use super::environment::Environment;
 use super::secret::ReadSecret;
 
-/// Returns each plugin's overrides as TOML in the form of a manifest.
-pub(super) fn overrides(reader: &Reader, environment: &Environment, read: ReadSecret) -> BTreeMap<String, String> {
-    let outside =
-        |reader: &Reader, key: &str| read(reader, key, environment).map(|text| text.expose_secret().trim().to_owned());
+/// Adds each plugin's overrides to `secrets`, as TOML in the form of a manifest.
+pub(super) fn add(secrets: Secrets, reader: &Reader, environment: &Environment, read: ReadSecret) -> Secrets {
+    let (lacks_a_value, mut incomplete) = (Cell::new(false), Vec::new());
+    let outside = |reader: &Reader, key: &str| {
+        let value = read(reader, key, environment).map(|text| text.expose_secret().trim().to_owned());
+        lacks_a_value.set(lacks_a_value.get() || value.is_none());
+        value
+    };
     let text = |reader: &Reader, key: &str| {
         if reader.is_table(key) { outside(reader, key) } else { reader.scalar(key) }.map(Value::from)
     };
@@ -30,9 +35,11 @@ pub(super) fn overrides(reader: &Reader, environment: &Environment, read: ReadSe
         }
         let tables =
             [unless_empty("settings", entries(&settings, settings.keys(), &text)), unless_empty("grants", granted)];
+        incomplete.extend(lacks_a_value.take().then(|| name.clone()));
         Some((name, Table::from_iter(tables.into_iter().flatten()).to_string()))
     };
-    reader.keys().into_iter().filter_map(plugin).collect()
+    let overrides = reader.keys().into_iter().filter_map(plugin).collect();
+    secrets.with_overrides(overrides, incomplete)
 }
 
 fn entries(reader: &Reader, keys: Vec<String>, value: &dyn Fn(&Reader, &str) -> Option<Value>) -> Table {

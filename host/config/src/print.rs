@@ -98,17 +98,11 @@ pub fn configuration(config: &Config) -> String {
     for name in config.credentials.names() {
         lines.extend(config.credentials.options(&name).map(|options| format!("# credential {name:?}: {options}")));
     }
-    lines.extend(config.secrets.overrides().iter().flat_map(|(name, overrides)| plugin(name, overrides)));
+    // A URL among them may be a credential.
+    lines.extend(config.secrets.overrides().keys().map(|name| format!("# overrides of plugin {}: set", quoted(name))));
     lines.extend(config.brokers.iter().flat_map(|(name, options)| broker(name, options)));
     lines.extend(config.outboxes.iter().flat_map(entry));
     lines.join("\n")
-}
-
-fn plugin(name: &str, overrides: &str) -> Vec<String> {
-    let entries = outboxd_base::toml_reader::plain_table(overrides).into_iter().flatten();
-    let entries =
-        entries.map(|(key, value)| outboxd_base::redact::text_with_urls(&format!("{key} = {value}")).into_owned());
-    [String::new(), format!("[plugin.{}]", quoted(name))].into_iter().chain(entries).collect()
 }
 
 fn location(outbox: &OutboxConfig) -> Vec<String> {

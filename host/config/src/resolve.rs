@@ -86,8 +86,8 @@ pub fn resolve(
     let ceiling = sandbox::ceiling(&sandbox_section);
     let roots = sandbox::roots(&sandbox_section);
     let proxies = Arc::new(proxy::proxies(&reader.section("proxy"), environment, read_secret));
-    let secrets = secrets(&reader.section("secrets"), environment, read_secret)
-        .with_overrides(plugin_overrides::overrides(&reader.section("plugin"), environment, read_secret));
+    let secrets = secrets(&reader.section("secrets"), environment, read_secret);
+    let secrets = plugin_overrides::add(secrets, &reader.section("plugin"), environment, read_secret);
     let secret_files = SecretFiles::of(&reader, &secrets, admin_token.clone(), admin_read_only_token.clone());
     let context = credentials::Context { environment, read_secret, must_be_complete: purpose == Purpose::Plugins };
     let credentials_section = reader.section("credentials");

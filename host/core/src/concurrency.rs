@@ -22,8 +22,8 @@ const RELEASE: (u32, Duration) = (3, Duration::from_secs(30));
 const SLOW_FAILURE: Duration = Duration::from_secs(2);
 /// What was measured this long ago may no longer hold.
 const OUTDATED: Duration = Duration::from_secs(10);
-/// Retries say more about their messages than about the load, unless no first attempt has started for this long.
-const ONLY_RETRIES: Duration = Duration::from_secs(1);
+/// Retries say more about their messages than about the load, unless this many have started without a first attempt between them.
+const ONLY_RETRIES: u32 = 4;
 
 /// How a call ended, as far as that says anything about the load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +99,7 @@ pub struct Concurrency {
     /// When `running` or the level last changed.
     counted_at: Instant,
     changed_at: Instant,
-    first_attempt_at: Instant,
+    retries_in_a_row: u32,
     released_until: Instant,
     lone_refusals: u32,
     /// The duration of a successful call at the lowest level, and in the last window. Seconds.
@@ -136,7 +136,7 @@ impl Concurrency {
             running: 0,
             counted_at: now,
             changed_at: now,
-            first_attempt_at: now,
+            retries_in_a_row: 0,
             released_until: now,
             lone_refusals: 0,
             base: f64::INFINITY,
@@ -168,9 +168,7 @@ impl Concurrency {
         self.count(now);
         self.running += 1;
         self.window.has_suspect |= has_lost_lease;
-        if !is_retry {
-            self.first_attempt_at = now;
-        }
+        self.retries_in_a_row = if is_retry { self.retries_in_a_row.saturating_add(1) } else { 0 };
         Started { at: now, is_retry, is_alone: self.limit < 2.0 }
     }
 
@@ -233,7 +231,7 @@ impl Concurrency {
     }
 
     fn brake(&mut self, now: Instant, call: Started, end: CallEnd) {
-        let counts = !call.is_retry || now >= self.first_attempt_at + ONLY_RETRIES;
+        let counts = !call.is_retry || self.retries_in_a_row >= ONLY_RETRIES;
         match end {
             CallEnd::Success => self.limit = (self.limit + 1.0 / SUCCESSES_PER_SLOT).min(self.level as f64),
             CallEnd::TimedOut if counts && self.limit > CONCURRENCY_START as f64 => {
@@ -265,45 +263,5 @@ impl Concurrency {
     fn count(&mut self, now: Instant) {
         self.window.busy += self.running as f64 * now.saturating_duration_since(self.counted_at).as_secs_f64();
         self.counted_at = now;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const HEADROOM: Headroom = Headroom { slots: 1000, instances: 1000, deadline: Duration::from_secs(15) };
-
-    /// Fills every slot with calls that end alike, and returns the time afterwards.
-    fn round(concurrency: &mut Concurrency, now: Instant, takes: Duration, end: CallEnd) -> Instant {
-        let calls = Vec::from_iter((0..concurrency.limit(now)).map(|_| concurrency.start(now, false, false)));
-        if calls.into_iter().fold(false, |_, call| concurrency.end(now + takes, call, end)) {
-            concurrency.adjust(now + takes, HEADROOM);
-        }
-        now + takes
-    }
-
-    #[test]
-    fn a_second_adjustment_for_one_window_changes_nothing() {
-        let (mut now, mut concurrency) = (Instant::now(), Concurrency::new(Instant::now()));
-        for _ in 0..30 {
-            now = round(&mut concurrency, now, Duration::from_millis(200), CallEnd::Success);
-        }
-
-        concurrency.adjust(now, HEADROOM);
-        concurrency.adjust(now, HEADROOM);
-
-        assert!(concurrency.limit(now) >= CONCURRENCY_MAX / 2);
-    }
-
-    #[test]
-    fn a_slow_failure_in_the_only_slot_or_a_quiet_time_releases_the_brake() {
-        let (start, mut braked) = (Instant::now(), Concurrency::new(Instant::now()));
-        let now = round(&mut braked, start, Duration::from_millis(5), CallEnd::Refused);
-        assert_eq!((braked.limit(now), braked.clone().limit(now + OUTDATED)), (1, CONCURRENCY_START));
-
-        let now = round(&mut braked, now, SLOW_FAILURE, CallEnd::Other);
-
-        assert_eq!(braked.limit(now), CONCURRENCY_START);
     }
 }

@@ -131,6 +131,11 @@ impl<'a> Lineage<'a> {
         (ORIGINAL_HEADER.into(), id.to_string())
     }
 
+    /// Returns a text that finds all copies in a search.
+    pub fn text_of_copies() -> &'static str {
+        ORIGINAL_HEADER
+    }
+
     /// Returns the header that finds the endpoints' copies of the messages with this key.
     pub fn header_of_key(key: &str) -> (String, String) {
         (KEY_HEADER.into(), key.into())

@@ -147,7 +147,8 @@ fn needs_restart(running: &Config, read: &Config) -> Vec<String> {
         key => old.get(key) != new.get(key) || urls(running, key) != urls(read, key),
     };
     let token = (running.admin_token.is_some() != read.admin_token.is_some()).then(|| "admin_token".to_owned());
-    token.into_iter().chain(keys.into_iter().filter(stays).cloned()).collect()
+    let plugin = (running.secrets.overrides() != read.secrets.overrides()).then(|| "[plugin]".to_owned());
+    token.into_iter().chain(plugin).chain(keys.into_iter().filter(stays).cloned()).collect()
 }
 
 /// Returns the URLs of the entry `outboxes.NAME` with their passwords, unless it reads them from a file.
@@ -283,10 +284,13 @@ mod tests {
 
         let text = format!(
             "listen_database = \"postgres://b\"\nsqlite_synchronous = \"normal\"\n[relay]\ngrace = \"9s\"\n[sandbox]\nhosts = [\"https://a.example\"]\n\
-             [secrets]\nKEY = {{ file = {secret:?} }}"
+             [secrets]\nKEY = {{ file = {secret:?} }}\n[plugin.shop]\nsettings.a = 1"
         );
         let (_, restart) = reload(&mut relay, &dir, &text);
 
-        assert_eq!(restart, ["listen_database", "relay.grace", "sandbox.hosts", "sqlite_synchronous", "watch"]);
+        assert_eq!(
+            restart,
+            ["[plugin]", "listen_database", "relay.grace", "sandbox.hosts", "sqlite_synchronous", "watch"]
+        );
     }
 }

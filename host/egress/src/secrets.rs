@@ -32,6 +32,9 @@ struct Declared {
     /// The names in `[secrets]`, including those without a value on this machine.
     names: Vec<String>,
     overrides: BTreeMap<String, String>,
+    /// The plugins with an override that has no value on this machine.
+    incomplete: Vec<String>,
+    sends_nothing: bool,
 }
 
 impl Secrets {
@@ -58,9 +61,16 @@ impl Secrets {
         Secrets(Arc::new(ArcSwap::from_pointee(all)), self.1.clone())
     }
 
-    /// The same for each name that outboxd.toml declares.
-    pub fn with_all_stand_ins(&self) -> Secrets {
-        self.with_stand_ins(self.1.names.iter())
+    /// The same for each name that outboxd.toml declares, for a command that sends nothing.
+    pub fn for_checks(&self) -> Secrets {
+        let mut secrets = self.with_stand_ins(self.1.names.iter());
+        Arc::make_mut(&mut secrets.1).sends_nothing = true;
+        secrets
+    }
+
+    /// Returns whether a check must take the plugin's manifest as it is written, because its overrides are incomplete.
+    pub fn skips_overrides(&self, plugin: &str) -> bool {
+        self.1.sends_nothing && self.1.incomplete.iter().any(|name| name == plugin)
     }
 
     pub fn declaring(mut self, names: Vec<String>) -> Secrets {
@@ -68,8 +78,9 @@ impl Secrets {
         self
     }
 
-    pub fn with_overrides(mut self, overrides: BTreeMap<String, String>) -> Secrets {
-        Arc::make_mut(&mut self.1).overrides = overrides;
+    pub fn with_overrides(mut self, overrides: BTreeMap<String, String>, incomplete: Vec<String>) -> Secrets {
+        let declared = Arc::make_mut(&mut self.1);
+        (declared.overrides, declared.incomplete) = (overrides, incomplete);
         self
     }
 

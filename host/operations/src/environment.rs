@@ -14,8 +14,8 @@ pub async fn check(store: &dyn OutboxAdmin, environment: Option<&str>) -> Result
     let Some(stamp) = foreign_stamp(store, environment).await? else { return Ok(()) };
     let own = environment.map_or("no environment".into(), |name| format!("the environment {name:?}"));
     Err(StoreError::Broken(format!(
-        "the outbox belongs to the environment {stamp:?}, but this relay has {own}; if the database is a copy, run \
-         \"outboxd environment adopt --discard-waiting --disable-endpoints\", and otherwise set environment = {stamp:?}"
+        "the outbox belongs to the environment {stamp:?}, but this relay has {own}; set environment = {stamp:?}, or if the database \
+         is a copy, set another one and run \"outboxd environment adopt --discard-waiting --disable-endpoints\""
     )))
 }
 

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use outboxd_core::endpoint_rules::TENANT_HEADER;
-use outboxd_core::{Lineage, MessageId, ORIGINAL_HEADER, Routing, State, TenantSource};
+use outboxd_core::{Lineage, MessageId, Routing, State, TenantSource};
 use outboxd_store::{Extent, OutboxAdmin, Search, Selection, StoreError};
 
 use super::bulk::{BATCH, Broken};
@@ -77,7 +77,7 @@ impl Erasure {
                 by_source.chain([by_header((TENANT_HEADER.into(), tenant.clone()))]).collect()
             }
             None if any.headers.is_empty() => {
-                vec![self.search.clone(), Search { text: Some(ORIGINAL_HEADER.into()), ..any.clone() }]
+                vec![self.search.clone(), Search { text: Some(Lineage::text_of_copies().into()), ..any.clone() }]
             }
             None => vec![any.clone()],
         };
@@ -94,12 +94,17 @@ impl Erasure {
             wanted.is_empty() || wanted.iter().any(|one| values.contains(&Some(one)))
         };
         let is_tenants = |(tenant, plugins): &(String, Vec<Routing>)| {
-            let names_it = |plugin: &Routing| match &plugin.tenant {
-                // In other topics, a key is something else.
-                Some(TenantSource::Key) if !plugin.owns(first_topic) && !plugin.subscribes_to(first_topic) => false,
-                source => source.as_ref().and_then(|source| source.of(first_key, headers)) == Some(tenant),
+            let handles = |plugin: &Routing| {
+                plugin.tenant.is_some() && (plugin.owns(first_topic) || plugin.subscribes_to(first_topic))
             };
-            header(TENANT_HEADER) == Some(tenant) || plugins.iter().any(names_it)
+            // In a topic that none of them gets, a header still names a tenant, but a key is something else.
+            let is_unhandled = !plugins.iter().any(handles);
+            let names_it = |plugin: &Routing| {
+                let applies =
+                    |source: &&TenantSource| handles(plugin) || (is_unhandled && **source != TenantSource::Key);
+                plugin.tenant.as_ref().filter(applies).and_then(|source| source.of(first_key, headers)) == Some(tenant)
+            };
+            header(TENANT_HEADER).map_or_else(|| plugins.iter().any(names_it), |named| named == tenant)
         };
         is_among(&self.search.topics, [Some(topic), Some(first_topic)])
             && is_among(&self.search.keys, [key, first_key])

@@ -69,12 +69,14 @@ async fn stamp(store: &dyn OutboxAdmin, own: Option<&str>) -> anyhow::Result<()>
 }
 
 async fn adopt(store: &dyn OutboxAdmin, own: Option<&str>, args: &AdoptArgs) -> anyhow::Result<()> {
-    // The same command with production's own configuration must not discard its messages.
-    if own.is_some() && store.environments().await?.iter().map(|stamp| Some(stamp.as_str())).eq([own]) {
-        bail!("the outbox already belongs to this environment; nothing was changed");
+    let stamp = environment::foreign_stamp(store, own).await?;
+    // With production's own configuration, or in a shell that lacks its variable, the command must not discard its messages.
+    if (args.discard_waiting || args.disable_endpoints) && (own.is_none() || stamp.is_none()) {
+        bail!(
+            "this outbox may be no copy: that needs a configured environment, and another one in the stamp; nothing was changed"
+        );
     }
-    let from =
-        environment::foreign_stamp(store, own).await?.map_or("no stamp".into(), |stamp| format!("the stamp {stamp:?}"));
+    let from = stamp.map_or("no other environment's stamp".into(), |stamp| format!("the stamp {stamp:?}"));
     user::confirm(&format!("This outbox has {from}. Is it a copy, and not the original?"), args.yes)?;
     // The stamp changes last, so that no relay delivers before the copy is harmless.
     let change = async {

@@ -5,7 +5,7 @@ use clap::Args;
 use outboxd_admin::operations::bulk::{Broken, Done};
 use outboxd_admin::operations::erase::{Erasure, erase};
 use outboxd_admin::operations::format::counted;
-use outboxd_store::{OutboxAdmin, Search};
+use outboxd_store::{OutboxAdmin, Search, Verdict};
 
 use super::args::PurgeArgs;
 use super::doctor::manifests::Folder;
@@ -60,7 +60,11 @@ pub async fn run(global: &Global, args: &PurgeArgs, search: Search) -> anyhow::R
     let mut erasure = Erasure { search, tenant: None };
     if let Some(tenant) = tenant {
         let config = settings::load_plain(global)?;
-        let plugins = Folder::read(&config).routing;
+        let folder = Folder::read(&config);
+        let (validity, plugins) = (folder.validity(), folder.routing);
+        if validity.verdict == Verdict::Fail {
+            return Err(WrongSettings::one(format!("--tenant needs every manifest to be valid: {}", validity.found)));
+        }
         if plugins.iter().all(|plugin| plugin.tenant.is_none()) {
             return Err(WrongSettings::one(format!(
                 "no manifest in {:?} has `endpoints`, which says where a message names its tenant; use --header or --key",

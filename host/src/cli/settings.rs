@@ -30,10 +30,11 @@ pub fn load(global: &Global, overrides: Overrides, purpose: Purpose) -> anyhow::
     Ok(config)
 }
 
-/// Reads the configuration for a command that only loads plugins, so that the databases' URLs may be absent too.
+/// Reads the configuration for a command that runs plugins without sending anything, so that the databases' URLs may be absent too.
 pub fn load_for_plugins(global: &Global) -> anyhow::Result<Config> {
     let global = Global { database: Some(config::DATABASE_DEFAULT.into()), outbox: None, ..global.clone() };
-    Ok(read(&global, Overrides::default(), Purpose::Outbox)?.0)
+    let (config, _) = read(&global, Overrides::default(), Purpose::Outbox)?;
+    Ok(Config { secrets: config.secrets.for_checks(), ..config })
 }
 
 fn read(global: &Global, mut overrides: Overrides, purpose: Purpose) -> anyhow::Result<(Config, PathBuf)> {

@@ -114,14 +114,22 @@ impl<Store: Claims> Look<'_, Store> {
     /// Returns false if the oldest window has all due messages.
     async fn run(&mut self, start: Position) -> Result<bool, StoreError> {
         let rows = window(std::slice::from_ref(self.lane), self.mode);
-        let Some(newest) = self.store.window_start(&self.lane.topic, start, Edge::Last(rows)).await? else {
-            return Ok(false);
-        };
-        self.cursor.is_first = !self.cursor.is_first;
-        let cursor_is_first = !self.cursor.is_first;
-        if cursor_is_first {
+        let newest = self.store.window_start(&self.lane.topic, start, Edge::Last(rows)).await?;
+        let cursor_is_first = self.cursor.is_first;
+        self.cursor.is_first = !cursor_is_first;
+        if newest.is_some() && cursor_is_first {
             self.advance(start, rows).await?;
         }
+        // A claim takes a window's oldest messages, which may be a backlog's too. So the window widens in steps.
+        let (slots, is_busy) = (i64::from(self.lane.slots), self.mode == ArrangeMode::Busy);
+        for size in [slots, 16 * slots].into_iter().filter(|size| is_busy && *size < rows) {
+            if self.claims.is_empty()
+                && let Some(narrow) = self.store.window_start(&self.lane.topic, start, Edge::Last(size)).await?
+            {
+                self.claim(narrow).await?;
+            }
+        }
+        let Some(newest) = newest else { return Ok(false) };
         if self.claims.is_empty() && !self.claim(newest).await? && !cursor_is_first {
             self.advance(start, rows).await?;
         }

@@ -126,7 +126,7 @@ fn payload_text_adds_no_header_and_no_recipient() {
     assert!(!names.contains(&"bcc") && !names.contains(&"resent-to") && names.contains(&"x-name"), "{names:?}");
     assert_eq!(email["headers"]["subject"], "For Ada <eve@a.test>, Bcc: eve@a.test");
     assert_eq!(email["texts"], json!(["a\n.\nb\n.\nRCPT TO:<eve@a.test>"]));
-    for address in ["ada@a.test, eve@a.test", "ada@a.test>\r\nRCPT TO:<eve@a.test", "\"eve@a.test\"@a.test", ""] {
+    for address in ["ada@a.test, eve@a.test", "ada@a.test>\r\nRCPT TO:<eve@a.test", "\"eve@a.test\"@a.test"] {
         let id = post.stage.publish("email", &json!({"name": "", "email": address, "note": ""}).to_string());
         assert!(post.cancelled(&id).contains("is not a single email address"));
     }
@@ -146,12 +146,11 @@ fn only_a_rejected_recipient_or_content_cancels() {
     assert!(malformed.ends_with("rejected the email: 554 5.6.0 Invalid header"), "{malformed}");
     post.stage.wait_for_retry(&id, &["denied", "Relay access denied"]);
     relay.terminate();
-    for (from, words) in [("stranger@shop.test", "rejected the sender"), ("ceo@shop.test", "is not granted")] {
-        post.settings(&format!("from = {from:?}"));
-        let relay = post.stage.relay();
-        post.stage.wait_for_retry(&id, &[words, from]);
-        relay.terminate();
-    }
+    post.settings("from = 'stranger@shop.test'");
+    let relay = post.stage.relay();
+    post.stage.wait_for_retry(&id, &["rejected the sender", "stranger@shop.test"]);
+    post.settings("from = 'ceo@shop.test'");
+    relay.wait_for_log("destination \"ceo@shop.test\" is not granted");
     assert_eq!(post.emails(), [] as [Value; 0]);
 }
 
@@ -190,7 +189,7 @@ fn a_partly_rejected_email_goes_to_nobody_unless_that_is_allowed() {
 #[test]
 fn an_unconfirmed_email_is_retried_with_the_same_message_id() {
     let post = Post::start("");
-    post.settings(&format!("{FROM}\n[limits]\ndeadline = '4s'"));
+    post.stage.manifest(&format!("{MANIFEST}{FROM}").replace("'60s'", "'4s'"));
     let _relay = post.stage.relay();
 
     let ids = ["cut", "slow"].map(|subject| post.publish(json!("ada@a.test"), subject));

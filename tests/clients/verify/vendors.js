@@ -11,7 +11,7 @@ const verifiers = {
     return new (require("svix").Webhook)(secret).verify(body, Object.fromEntries(own));
   },
   github: async () => {
-    const { verify } = await import(require.resolve("@octokit/webhooks-methods"));
+    const { verify } = await import(`${process.env.NODE_PATH}/@octokit/webhooks-methods/dist-node/index.js`);
     if (!(await verify(secret, body, headers["x-hub-signature-256"]))) throw new Error("the signature does not match");
   },
 };

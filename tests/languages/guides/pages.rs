@@ -60,6 +60,8 @@ fn each_page_shows_handlers_that_work() {
 #[test]
 fn the_readme_shows_the_javascript_template() {
     let handler = |page: &'static str| page.split("```js\n").nth(1)?.split("```").next();
+    let shown = handler(include_str!("../../../README.md")).expect("a handler");
 
-    assert_eq!(handler(include_str!("../../../README.md")).expect("a handler"), handler(JS).expect("a handler"));
+    // The README's handler is a whole file, so it starts with its import.
+    assert!(shown.ends_with(handler(JS).expect("a handler")), "{shown}");
 }

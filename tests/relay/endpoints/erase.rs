@@ -93,3 +93,20 @@ fn a_header_filter_finds_numbers_and_booleans_as_a_handler_reads_them(stage: Sta
         assert_eq!(listed.contains("pending"), is_found, "{header}");
     }
 }
+
+#[test]
+fn a_tenant_is_read_as_the_topics_plugin_does_and_only_from_valid_manifests() {
+    let shop = Shop::open(Stage::sqlite(), "");
+    let other = "component = 'builtin:webhook'\ntopics = ['teams']\nendpoints.tenant = '{header.org}'";
+    shop.write("other.toml", other);
+    let kept = shop.publish("users", "9", &["--header", "org=7"]);
+    for (topic, tenant, org) in [("teams", "9", "org=7"), ("unhandled", "7", "org=")] {
+        shop.publish(topic, tenant, &["--header", org]);
+    }
+
+    assert_eq!(purge(&shop.stage, "--tenant 7 --include-waiting --yes"), "2 messages deleted\n");
+
+    assert_eq!(shop.stage.show(&kept)["state"], "pending");
+    shop.write("other.toml", &format!("{other}\ntypo = 1"));
+    assert!(shop.stage.outboxd(&["purge", "--tenant", "7", "--yes"]).fails(2).contains("other.toml"));
+}

@@ -12,8 +12,8 @@ _FEATURE = "publishing binary payloads"
 _UNDEFINED_FUNCTION = "42883"
 
 # Each returns numbers, of which the highest is 6 or more if the features are enabled. An outbox whose tables a test suite has
-# emptied has none, and no older relays. SQLite's is a write: after a read, the insert of a deferred transaction would fail at once
-# instead of waiting for another writer.
+# emptied has none, and no older relays. SQLite's is a write: after a read, the insert of a deferred transaction would fail
+# at once instead of waiting for another writer.
 _CHECKS = {
     "postgresql": ("require_features", f"select 6, cast({{name}}('{_FEATURE}') as text)"),
     "mysql": ("versions", "select works_with from {name} where version > 0"),

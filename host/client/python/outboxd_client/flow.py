@@ -198,7 +198,7 @@ def guarded_write(sql: str, parameters: tuple[str, ...]) -> Steps[Rows]:
 
 def is_marked(rows: Rows) -> bool:
     """Whether a guarded insert has only set its marker, and must be sent again."""
-    return bool(rows) and as_text(rows[0][0]) == MARKED
+    return bool(rows) and rows[0][0] in (MARKED, MARKED.encode())
 
 
 def _batches(rows: list[Row]) -> Iterator[list[Row]]:

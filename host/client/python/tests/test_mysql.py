@@ -10,6 +10,7 @@ from uuid import uuid4
 import MySQLdb
 import pymysql
 import pytest
+from scratch import mariadb
 from stages import MYSQL_LOGIN
 
 from outboxd_client import Insertion, Invalid, NewMessage, publish, publish_many
@@ -25,7 +26,7 @@ mine = pytest.fixture(connected, name="mine")
 other = pytest.fixture(connected, name="other")
 
 
-def first_row(connection: pymysql.Connection, sql: str, *values: object) -> Any:
+def first_row(connection: Any, sql: str, *values: object) -> Any:
     with connection.cursor() as cursor:
         cursor.execute(sql, values)
         return cursor.fetchone()
@@ -79,10 +80,14 @@ def test_a_message_beyond_a_limit_is_refused_before_any_is_written(
 
 @pytest.mark.parametrize("victim", ["update locks set v = 1 where id = 2", "select v from locks where id >= 1 for update"])
 @pytest.mark.parametrize("rolls_back", [False, True])
-def test_mysqlclient_tells_a_deadlock_from_a_ping_after_its_rollback(other: pymysql.Connection, victim: str, rolls_back: bool) -> None:
-    first_row(other, "create table if not exists locks (id int primary key, v int)")
-    first_row(other, "replace into locks values (1, 0), (2, 0), (3, 0), (4, 0)")
-    other.commit()
+def test_mysqlclient_tells_a_deadlock_from_a_ping_after_its_rollback(
+    other: pymysql.Connection, victim: str, rolls_back: bool
+) -> None:
+    mariadb(
+        "create or replace table locks (id int primary key, v int); insert into locks values (1, 0), (2, 0), (3, 0), (4, 0);"
+        "grant update on locks to shop@localhost",
+        "shop",
+    )
     with MySQLdb.connect(**MYSQL_LOGIN, database="shop") as mine, ThreadPoolExecutor() as threads:
         first_row(mine, "update locks set v = 1 where id = 1")
         first_row(other, "update locks set v = 2 where id > 1")

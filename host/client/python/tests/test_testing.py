@@ -119,8 +119,8 @@ CATALOG = {
 
 
 def catalog(database: Database) -> list[tuple[str, list[str]]]:
-    """The database's objects, without the comments and the spacing of their definitions."""
-    rows = database.rows(CATALOG[database.kind])
+    """The database's objects, without the comments, the spacing and the optional quotes of their definitions."""
+    rows = [(name, text.replace('"public".', "public.")) for name, text in database.rows(CATALOG[database.kind])]
     return sorted((name, [line.strip() for line in text.splitlines() if "--" not in line]) for name, text in rows)
 
 

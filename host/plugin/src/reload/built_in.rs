@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use outboxd_brokers::Protocol::{self, Amqp, Kafka, Nats, Redis, Smtp};
-use outboxd_core::Reason;
+use outboxd_core::{Claim, Reason, TopicPattern};
 use outboxd_egress::secrets::Secrets;
 use outboxd_egress::{BrokerScript, Script};
 
 use crate::manifest::Manifest;
-use crate::runtime::{Evidence, Sandbox};
+use crate::runtime::{Evidence, GuestCode, Sandbox};
 use crate::serving::Version;
 use crate::test_cases::empty_claim;
 
@@ -21,22 +21,43 @@ pub(super) async fn check(sandbox: &Arc<Sandbox>, version: &Version) -> Result<(
     // A missing secret can be added while the plugin runs.
     let secrets = Secrets::default().with_stand_ins(manifest.grants.secrets.keys());
     let code = Arc::new(version.code.relink(sandbox, manifest, secrets)?);
-    let mut first_error = None;
+    let topic = manifest.default_topic(&version.name);
+    let Some(error) = error_of(sandbox, &code, manifest, empty_claim(topic, "key")).await? else { return Ok(()) };
+    // An error that depends on the topic or the key, as that of a destination does, spares other messages.
+    let has_one_topic = manifest.subscriptions.is_empty() && matches!(manifest.topics[..], [TopicPattern::Exact(_)]);
+    let other = empty_claim(if has_one_topic { topic } else { "another-topic" }, "another-key");
+    match error_of(sandbox, &code, manifest, other).await? {
+        Some(again) if again == error => Err(format!("{}.toml: {error}", version.name)),
+        _ => Ok(()),
+    }
+}
+
+/// The error that a message gets without any service's doing.
+async fn error_of(
+    sandbox: &Arc<Sandbox>,
+    code: &Arc<GuestCode>,
+    manifest: &Manifest,
+    claim: Claim,
+) -> Result<Option<String>, String> {
+    let (claim, mut error) = (Arc::new(claim), None);
     // A broker whose URL is a secret is unknown in CI.
     for assumed in [Kafka, Amqp, Nats, Redis, Smtp] {
         let protocol =
             |name: &String| -> (String, Protocol) { (name.clone(), sandbox.protocol_of(name).unwrap_or(assumed)) };
         let brokers = BrokerScript::new(&manifest.grants.brokers.keys().map(protocol).collect(), &[]);
         let gateway = code.setup.gateway.rehearsal(Arc::new(Script::new(&[], brokers)));
-        let claim = Arc::new(empty_claim(manifest.default_topic(&version.name)));
-        let verdict = code.call(sandbox, claim, Default::default(), Some(gateway)).await?.verdict;
+        let verdict = code.call(sandbox, claim.clone(), Default::default(), Some(gateway)).await?.verdict;
         match verdict.evidence {
-            Evidence::Unaided(Reason::Denied) if may_allow_other_messages(manifest) => return Ok(()),
-            Evidence::Unaided(_) => first_error = first_error.or(verdict.outcome.parts().1.map(str::to_owned)),
-            _ => return Ok(()),
+            Evidence::Unaided(Reason::Denied) if may_allow_other_messages(manifest) => return Ok(None),
+            // A denial shows that the plugin has accepted its settings with this protocol.
+            Evidence::Unaided(reason) if reason == Reason::Denied || error.is_none() => {
+                error = Some(verdict.outcome.parts().1.unwrap_or_default().to_owned())
+            }
+            Evidence::Unaided(_) => {}
+            _ => return Ok(None),
         }
     }
-    Err(format!("{}.toml: {}", version.name, first_error.unwrap_or_default()))
+    Ok(error)
 }
 
 /// Raw TCP can't be mocked, and a host with a placeholder depends on the message.

@@ -129,10 +129,8 @@ impl Loader {
         let mut missing = missing(&self.dir, &scan);
         missing.extend(possible_subscribers(&scan));
         missing.extend(unknown_overrides(&scan, &self.validator.sandbox.secrets));
-        missing
-            .difference(&history.missing_files)
-            .chain(scan.unused.difference(&history.unused))
-            .for_each(|warning| warn!("{warning}"));
+        missing.difference(&history.missing_files).for_each(|warning| warn!("{warning}"));
+        scan.unused.difference(&history.unused).for_each(|note| info!("{note}"));
         (history.missing_files, history.unused) = (missing, scan.unused.clone());
         scan.ignored.difference(&history.ignored).take(SKIPPED_LINES_MAX).for_each(|file| log_ignored(file));
         history.ignored.clone_from(&scan.ignored);

@@ -21,7 +21,10 @@ impl ManifestRules {
         let parse = |file: &str, text: &str| Manifest::parse(file, text, name, &self.ceiling, &self.default_retry);
         let Some(overrides) = secrets.overrides().get(name) else { return parse(file, text) };
         // The manifest's own mistakes are found first, because only they have line numbers.
-        as_written(file, name, text)?;
+        let written = as_written(file, name, text)?;
+        if secrets.skips_overrides(name) {
+            return Ok(written);
+        }
         let mut merged = plain_table(text).unwrap_or_default();
         merge(&mut merged, plain_table(overrides).unwrap_or_default());
         let without_lines =
@@ -65,7 +68,7 @@ mod tests {
         "grants.hosts = ['http://127.0.0.1:9000']\nsettings = { url = 'http://127.0.0.1:9000', method = 'PUT' }";
 
     fn parse(text: &str, overrides: &str) -> Result<Manifest, String> {
-        let secrets = Secrets::default().with_overrides([("shop".into(), overrides.into())].into());
+        let secrets = Secrets::default().with_overrides([("shop".into(), overrides.into())].into(), vec![]);
         ManifestRules::default().parse_with("shop.toml", "shop", text, &secrets).map_err(|errors| errors[0].to_string())
     }
 

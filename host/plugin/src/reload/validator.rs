@@ -62,7 +62,14 @@ impl Validator {
         let unusable =
             manifest.grants.credentials.iter().filter_map(|grant| self.sandbox.credentials.check_grant(grant).err());
         let unusable = unusable.map(|why| format!("has a grant that it cannot use: {why}"));
-        missing.chain(unusable).chain(manifest.warnings()).map(|warning| format!("plugin {name} {warning}")).collect()
+        let skipped = "is checked without its overrides, because a variable or file that they name is missing";
+        let skipped = self.sandbox.secrets.skips_overrides(name).then(|| skipped.to_owned());
+        missing
+            .chain(unusable)
+            .chain(skipped)
+            .chain(manifest.warnings())
+            .map(|warning| format!("plugin {name} {warning}"))
+            .collect()
     }
 
     /// Loads the version that ran before the restart. It skips the top level and the test cases, because it has passed

@@ -9,8 +9,8 @@ use crate::limits::{MEMORIES_MAX, MEMORY_BYTES_MAX, TABLE_ELEMENTS_MAX, TABLES_M
 /// The most core instances in one component, including adapters and shims.
 const CORE_INSTANCES_MAX: u32 = 200;
 
-/// The most calls at once that the pool has address space for.
-pub const POOLED_CALLS_MAX: usize = 2000;
+/// The most calls at once. The address space has room for 2,000 instances, of which some must remain for reloads.
+pub const POOLED_CALLS_MAX: usize = 1900;
 
 /// Whether to reserve guest memory at startup, which makes instantiation several times faster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub enum Pooling {
 
 /// Builds the engine for all guests of this process. `slots` is the maximum number of concurrent calls.
 pub(crate) fn guest_engine(pooling: Pooling, slots: usize) -> wasmtime::Result<Engine> {
-    let slots = u32::try_from(slots.clamp(1, POOLED_CALLS_MAX)).unwrap_or(1);
+    let slots = u32::try_from(slots.clamp(1, 1000)).unwrap_or(1000);
     let build = |pool: Option<&PoolingAllocationConfig>| {
         let mut config = strict_config();
         if let Some(pool) = pool {

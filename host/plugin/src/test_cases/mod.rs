@@ -120,9 +120,13 @@ impl TestMessage {
     }
 }
 
-/// Returns a first attempt of a message with the payload `{}`.
-pub(crate) fn empty_claim(topic: &str) -> Claim {
-    TestMessage { payload: ExactJson::Object(BTreeMap::new()), ..TestMessage::default() }.claim(Uuid::nil(), topic, 0)
+/// Returns a first attempt of a message with a key and the payload `{}`.
+pub(crate) fn empty_claim(topic: &str, key: &str) -> Claim {
+    TestMessage { key: Some(key.into()), payload: ExactJson::Object(BTreeMap::new()), ..TestMessage::default() }.claim(
+        Uuid::nil(),
+        topic,
+        0,
+    )
 }
 
 #[derive(Clone, Debug, Deserialize)]

@@ -15,7 +15,7 @@ use crate::config::WrongSettings;
 pub async fn check(global: &Global, dir: &Path, json: bool) -> anyhow::Result<()> {
     let config = settings::load_for_plugins(global)?;
     let mut options = PluginOptions { dir: dir.into(), ..crate::daemon::plugin_options(&config, vec![]) };
-    (options.sandbox.secrets, options.sandbox.pooling) = (config.secrets.with_all_stand_ins(), Pooling::Off);
+    options.sandbox.pooling = Pooling::Off;
     // The relay's log would repeat each finding.
     let checked = PluginHost::check(options).with_subscriber(NoSubscriber::default()).await;
     let FolderCheck { plugins, errors, warnings, .. } = checked.map_err(WrongSettings::one)?;

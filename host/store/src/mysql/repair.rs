@@ -32,7 +32,7 @@ pub(super) async fn compare(session: &mut Session<'_>, table: &TableName) -> Res
             _ => hidden.push(name.as_str()),
         }
     }
-    Ok(Comparison::new(&OBJECTS, (table, &Names::mysql(table)), recorded, (&found, &|name| !hidden.contains(&name))))
+    Ok(Comparison::new(&OBJECTS, (table, &Names::mysql(table)), recorded, &found, &|name| !hidden.contains(&name)))
 }
 
 /// Returns what was wrong. The migration that follows records a version that is missing.

@@ -77,7 +77,8 @@ impl Comparison {
         objects: &'static [Object],
         (table, names): (&TableName, &Names),
         recorded: Option<VersionRow>,
-        (found, is_visible): (&[Found], &dyn Fn(&str) -> bool),
+        found: &[Found],
+        is_visible: &dyn Fn(&str) -> bool,
     ) -> Comparison {
         let unquoted = Names::unquoted(table);
         let named = |object: &Object| [&object.table, &object.name].map(|slot| unquoted.write_into(slot));

@@ -24,7 +24,7 @@ pub(super) async fn compare(connection: &mut PgConnection, table: &TableName) ->
     let recorded = applied(connection, &names).await?;
     let catalog = sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone())).persistent(false);
     let catalog = catalog.bind(table.schema_or_default()).bind(Comparison::wanted(&OBJECTS, table));
-    Ok(Comparison::new(&OBJECTS, (table, &names), recorded, (&catalog.fetch_all(connection).await?, &|_| true)))
+    Ok(Comparison::new(&OBJECTS, (table, &names), recorded, &catalog.fetch_all(connection).await?, &|_| true))
 }
 
 from_row! {

@@ -30,7 +30,7 @@ pub(super) async fn compare(connection: &mut SqliteConnection, table: &TableName
     let recorded = applied(connection, table, &names).await?;
     let catalog = sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone()));
     let found = catalog.bind(json!(Comparison::wanted(&OBJECTS, table)).to_string()).fetch_all(connection).await?;
-    Ok(Comparison::new(&OBJECTS, (table, &names), recorded, (&found, &|_| true)))
+    Ok(Comparison::new(&OBJECTS, (table, &names), recorded, &found, &|_| true))
 }
 
 /// Returns what was wrong.

@@ -78,7 +78,8 @@ export async function read({ database, query }: Adapter, table: string): Promise
 }
 
 export async function clear(adapter: Adapter, table: string): Promise<void> {
-  const empty = (suffix: string) => (adapter.run ?? adapter.query)(`delete from ${qualifiedName(adapter.database, table, suffix)}`, []);
+  const empty = (suffix: string) =>
+    (adapter.run ?? adapter.query)(`delete from ${qualifiedName(adapter.database, table, suffix)}`, []);
   await empty('');
   if (await exists(adapter, table, 'endpoints')) await empty('endpoints');
 }

@@ -17,7 +17,8 @@ def on_connection(connection: "BaseDatabaseWrapper", plan: Operation[Result]) ->
     if not connection.in_atomic_block and connection.get_autocommit():
         raise no_transaction(_where(connection.alias))
     if _is_only_in_test_case(connection):
-        warning = f"only TestCase's own transaction is open, so this fails in production: {no_transaction(_where(connection.alias))}"
+        error = no_transaction(_where(connection.alias))
+        warning = f"only TestCase's own transaction is open, so this fails in production: {error}"
         warnings.warn(warning, RuntimeWarning, stacklevel=caller_level())
 
     if connection.vendor == "sqlite" and sqlite.is_autocommit(connection.connection):
@@ -39,7 +40,9 @@ def on_connection(connection: "BaseDatabaseWrapper", plan: Operation[Result]) ->
 def _is_only_in_test_case(connection: "BaseDatabaseWrapper") -> bool:
     """Django marks the blocks that wrap a test, and ignores them in the same way for `atomic(durable=True)`."""
     blocks: list[object] = getattr(connection, "atomic_blocks", [])
-    return bool(blocks) and connection.settings_dict["AUTOCOMMIT"] and all(getattr(each, "_from_testcase", False) for each in blocks)
+    return (
+        bool(blocks) and connection.settings_dict["AUTOCOMMIT"] and all(getattr(each, "_from_testcase", False) for each in blocks)
+    )
 
 
 def _where(alias: str) -> str:
@@ -47,5 +50,9 @@ def _where(alias: str) -> str:
     from django.db import connections
 
     atomic = "transaction.atomic()" if alias == "default" else f"transaction.atomic(using={quoted(alias)})"
-    others = [f"connections[{quoted(each.alias)}]" for each in connections.all() if each.in_atomic_block and not _is_only_in_test_case(each)]
+    others = [
+        f"connections[{quoted(each.alias)}]"
+        for each in connections.all()
+        if each.in_atomic_block and not _is_only_in_test_case(each)
+    ]
     return f'inside "with {atomic}:"' + (f", or pass {' or '.join(others)}, which is in one" if others else "")

@@ -93,7 +93,10 @@ def _was_in_transaction(connection: Any) -> bool | None:
 
 
 def _follows_deadlock(connection: Any) -> Steps[bool]:
-    """Whether the previous statement failed with a deadlock. MariaDB keeps an error until a statement uses a table, even past a rollback."""
+    """Whether the previous statement failed with a deadlock.
+
+    MariaDB keeps an error until a statement uses a table, even past a rollback.
+    """
     if "MariaDB" not in getattr(connection, "get_server_info", str)():
         return (yield from _has_deadlock_error())
     if connection.field_count():

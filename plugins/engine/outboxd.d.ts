@@ -21,6 +21,7 @@ declare module 'outboxd' {
     status: number;
     /** Names are lowercase. */
     headers: [string, string][];
+    /** Reading it retries the message if a successful response is incomplete. */
     text: string;
     /** The delay that `Retry-After` asks for, if any. */
     retryAfterMs?: number;
@@ -61,6 +62,14 @@ declare module 'outboxd' {
     id: string;
   }
 
+  export interface JwtOptions {
+    /** The name of a secret that holds a private key in PEM format, or a Google service account's JSON key. */
+    secret: string;
+    algorithm: 'RS256' | 'PS256' | 'ES256' | 'ES384' | 'EdDSA' | 'HS256';
+    /** Further fields of the token's header, such as `kid`. */
+    header?: Record<string, unknown>;
+  }
+
   export interface PublishOptions {
     key?: string | number;
     headers?: Headers | [string, string][];
@@ -82,6 +91,10 @@ declare module 'outboxd' {
   export function setting(name: string): string;
   /** Returns a placeholder for a request's URL or headers. The host fills in the secret, so the plugin never sees it. */
   export function secret(name: string): string;
+  /** Returns a secret's value, for a body or a library that signs. The manifest and outboxd.toml must both list it in `read_secrets`. */
+  export function readSecret(name: string): string;
+  /** Returns a JSON Web Token with exactly these claims. The host signs it, so the plugin never sees the key. */
+  export function signJwt(claims: object, options: JwtOptions): string;
   /** Returns the name of the message's outbox, such as `tenants/acme`, or `undefined` if the relay has a single `database`. */
   export function outboxName(): string | undefined;
   /** Writes a line to the relay's log. */
@@ -124,7 +137,7 @@ declare module 'outboxd' {
 
 // The interfaces of the plugin contract, for what `outboxd` does not cover.
 
-declare module 'outboxd:plugin/context@1.2.0' {
+declare module 'outboxd:plugin/context@1.3.0' {
   /** The number of the last attempt, or `undefined` if there is no limit. */
   export function maxAttempts(): number | undefined;
   /** Milliseconds until the host ends this call. */
@@ -140,7 +153,7 @@ declare module 'outboxd:plugin/context@1.2.0' {
   export function saved(): Uint8Array | undefined;
 }
 
-declare module 'outboxd:plugin/brokers@1.2.0' {
+declare module 'outboxd:plugin/brokers@1.3.0' {
   export interface Outgoing {
     destination: string;
     key?: string;
@@ -155,7 +168,7 @@ declare module 'outboxd:plugin/brokers@1.2.0' {
   export function protocolOf(broker: string): 'kafka' | 'amqp' | 'nats' | 'redis' | undefined;
 }
 
-declare module 'outboxd:plugin/outbox@1.2.0' {
+declare module 'outboxd:plugin/outbox@1.3.0' {
   export interface NewMessage {
     topic: string;
     key?: string;
@@ -166,13 +179,15 @@ declare module 'outboxd:plugin/outbox@1.2.0' {
   export function publish(message: NewMessage): void;
 }
 
-declare module 'outboxd:plugin/secrets@1.2.0' {
+declare module 'outboxd:plugin/secrets@1.3.0' {
   /** Throws `unavailable` or `wrong-kind`. */
   export function hmacSha256(secret: string, data: Uint8Array): Uint8Array;
   export function ed25519(secret: string, data: Uint8Array): Uint8Array;
+  /** Returns the signature of `data` as a JSON Web Token has it. */
+  export function sign(secret: string, algorithm: import('outboxd').JwtOptions['algorithm'], data: Uint8Array): Uint8Array;
 }
 
-declare module 'outboxd:plugin/http@1.2.0' {
+declare module 'outboxd:plugin/http@1.3.0' {
   export interface Request {
     method: string;
     url: string;
@@ -190,29 +205,44 @@ declare module 'outboxd:plugin/http@1.2.0' {
 }
 
 // The names of earlier versions of the contract work too.
+declare module 'outboxd:plugin/brokers@1.2.0' {
+  export * from 'outboxd:plugin/brokers@1.3.0';
+}
+declare module 'outboxd:plugin/context@1.2.0' {
+  export * from 'outboxd:plugin/context@1.3.0';
+}
+declare module 'outboxd:plugin/http@1.2.0' {
+  export * from 'outboxd:plugin/http@1.3.0';
+}
+declare module 'outboxd:plugin/outbox@1.2.0' {
+  export * from 'outboxd:plugin/outbox@1.3.0';
+}
+declare module 'outboxd:plugin/secrets@1.2.0' {
+  export * from 'outboxd:plugin/secrets@1.3.0';
+}
 declare module 'outboxd:plugin/brokers@1.1.0' {
-  export * from 'outboxd:plugin/brokers@1.2.0';
+  export * from 'outboxd:plugin/brokers@1.3.0';
 }
 declare module 'outboxd:plugin/context@1.1.0' {
-  export * from 'outboxd:plugin/context@1.2.0';
+  export * from 'outboxd:plugin/context@1.3.0';
 }
 declare module 'outboxd:plugin/http@1.1.0' {
-  export * from 'outboxd:plugin/http@1.2.0';
+  export * from 'outboxd:plugin/http@1.3.0';
 }
 declare module 'outboxd:plugin/outbox@1.1.0' {
-  export * from 'outboxd:plugin/outbox@1.2.0';
+  export * from 'outboxd:plugin/outbox@1.3.0';
 }
 declare module 'outboxd:plugin/secrets@1.1.0' {
-  export * from 'outboxd:plugin/secrets@1.2.0';
+  export * from 'outboxd:plugin/secrets@1.3.0';
 }
 declare module 'outboxd:plugin/context@1.0.0' {
-  export * from 'outboxd:plugin/context@1.2.0';
+  export * from 'outboxd:plugin/context@1.3.0';
 }
 declare module 'outboxd:plugin/http@1.0.0' {
-  export * from 'outboxd:plugin/http@1.2.0';
+  export * from 'outboxd:plugin/http@1.3.0';
 }
 declare module 'outboxd:plugin/secrets@1.0.0' {
-  export * from 'outboxd:plugin/secrets@1.2.0';
+  export * from 'outboxd:plugin/secrets@1.3.0';
 }
 
 declare module 'wasi:config/store@0.2.0-rc.1' {

@@ -214,7 +214,7 @@ impl FaultyStore {
             Statement::Release => self.inner.release_with(settlements, notes).await?,
         };
         for (settlement, status) in settlements.iter().zip(&statuses) {
-            let wait = if let Some(Note::Wait(wait)) = notes.get(&settlement.id) { Some(*wait) } else { None };
+            let wait = notes.get(&settlement.id).and_then(|note| note.wait);
             self.ledger.settled(settlement, wait, *status);
         }
         if answer == Answer::Lost {

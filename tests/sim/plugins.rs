@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route};
-use outboxd_core::failure::{Contacts, Fault, Past};
+use outboxd_core::failure::{CallDetails, Fault, Past};
 use outboxd_core::{Admission, Blame, Claim, Health, MessageId, OnDead, Order, Outcome, Reason, RetryPolicy, Target};
 use tokio::time::{Instant, sleep};
 
@@ -125,8 +125,8 @@ impl Handler for FakePlugin {
         self.attempt(claim, &Past::default(), call).await.0
     }
 
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, Contacts) {
-        (self.call(claim, past, call).await, Contacts::default())
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, CallDetails) {
+        (self.call(claim, past, call).await, CallDetails::default())
     }
 }
 

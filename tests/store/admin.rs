@@ -434,7 +434,10 @@ async fn a_failed_message_waits_since_its_first_attempt_and_anew_after_a_redrive
     assert!(waits(&store).await.is_empty());
 
     for _ in 0..3 {
-        let notes = Notes::from([(id, Note::Wait(Wait { failing_ms: 600_000, ..Wait::default() }))]);
+        let notes = Notes::from([(
+            id,
+            Note { wait: Some(Wait { failing_ms: 600_000, ..Wait::default() }), ..Note::default() },
+        )]);
         let failed = [settlement(&store.claim_one().await, retry(MINUTE))];
         store.outbox.retries().unwrap().settle_with(&failed, &notes).await.unwrap();
         assert_eq!(waits(&store).await, [[Some(1), None]], "it is not due");

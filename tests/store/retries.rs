@@ -44,8 +44,10 @@ impl TestStore {
             releases: 2,
             ..Wait::default()
         };
-        let (notes, result) =
-            (Notes::from([(claim.message.id, Note::Wait(wait))]), [settlement(claim, transition.clone())]);
+        let (notes, result) = (
+            Notes::from([(claim.message.id, Note { wait: Some(wait), ..Note::default() })]),
+            [settlement(claim, transition.clone())],
+        );
         let statuses = match transition {
             Transition::Released { .. } => self.retries().release_with(&result, &notes).await,
             _ => self.retries().settle_with(&result, &notes).await,
@@ -202,7 +204,7 @@ async fn a_dead_letter_and_its_event_are_written_together_or_not_at_all(store: T
     store.age(2 * LEASE).await;
     let current = store.claim_one().await;
     let event = Draft { topic: TOPIC.into(), payload: r#"{"dead":true}"#.into(), ..Draft::default() };
-    let notes = Notes::from([(id, Note::Events(vec![event]))]);
+    let notes = Notes::from([(id, Note { events: vec![event], ..Note::default() })]);
 
     for (claim, status) in [(&stale, LeaseStatus::Lost), (&current, LeaseStatus::Held), (&current, LeaseStatus::Lost)] {
         let result: [Settlement; 1] = [settlement(claim, dead())];

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::concurrency::Restraint;
-use outboxd_core::failure::{Contacts, Past};
+use outboxd_core::failure::{CallDetails, Past};
 use outboxd_core::{
     Admission, BatchLimits, Checkpoint, Claim, Clues, FollowUp, MessageId, Order, Outcome, Rate, RetryPolicy, Target,
 };
@@ -24,8 +24,8 @@ pub trait Handler: Send + Sync {
 
     /// Like [`Handler::handle`], and also returns what the call has used, so that a failure reaches no further than its
     /// cause. The relay calls this one. By default, every failure is attributed to the plugin as a whole.
-    async fn attempt(&self, claim: &Arc<Claim>, _past: &Past, call: CallControl) -> (Handled, Contacts) {
-        (self.handle(claim, call).await, Contacts::default())
+    async fn attempt(&self, claim: &Arc<Claim>, _past: &Past, call: CallControl) -> (Handled, CallDetails) {
+        (self.handle(claim, call).await, CallDetails::default())
     }
 
     /// Returns the runtime that its calls run on, if that is not the relay's. Running the whole attempt there saves two

@@ -77,6 +77,7 @@ pub fn configuration(config: &Config) -> String {
         format!("hosts = {}", list(&ceiling.hosts)),
         format!("private_networks = {}", list(&ceiling.private_networks)),
         format!("tcp = {}", list(&ceiling.tcp)),
+        format!("read_secrets = {}", list(config.secrets.readable())),
         format!("memory = \"{}B\"", ceiling.memory),
         format!("cpu = {}", time(ceiling.cpu)),
         format!("deadline = {}", time(ceiling.deadline)),

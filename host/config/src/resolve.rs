@@ -87,6 +87,7 @@ pub fn resolve(
     let roots = sandbox::roots(&sandbox_section);
     let proxies = Arc::new(proxy::proxies(&reader.section("proxy"), environment, read_secret));
     let secrets = secrets(&reader.section("secrets"), environment, read_secret);
+    let secrets = secrets.with_readable(sandbox_section.strings("read_secrets").unwrap_or_default());
     let secrets = plugin_overrides::add(secrets, &reader.section("plugin"), environment, read_secret);
     let secret_files = SecretFiles::of(&reader, &secrets, admin_token.clone(), admin_read_only_token.clone());
     let context = credentials::Context { environment, read_secret, must_be_complete: purpose == Purpose::Plugins };

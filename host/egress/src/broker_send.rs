@@ -14,6 +14,7 @@ use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
 use crate::call::target_health::Awaited;
 use crate::http::body::take;
+use crate::http::unfilled::Place;
 
 impl CallEgress {
     /// The protocol of a granted broker. A test case needs no outboxd.toml: its brokers are Kafka by default.
@@ -29,7 +30,7 @@ impl CallEgress {
     pub fn admit_send(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
         self.check_destination(name, &message.destination)?;
         self.spend_request()?;
-        self.spend_upload(message)
+        self.admit_content(message)
     }
 
     fn check_destination(&self, name: &str, destination: &str) -> Result<(), SendError> {
@@ -43,7 +44,13 @@ impl CallEgress {
         self.spend().map_err(|_| self.denied("this call has no outgoing request left (limits.requests)".into()))
     }
 
-    fn spend_upload(&self, message: &Outgoing) -> Result<(), SendError> {
+    fn admit_content(&self, message: &Outgoing) -> Result<(), SendError> {
+        let mut texts = message.headers.iter().map(|(_, value)| value.as_bytes()).chain([message.body()]);
+        if let Err(EgressError::Denied(why)) =
+            texts.try_for_each(|text| self.check_unfilled(text, Place::BrokerMessage))
+        {
+            return Err(self.denied(why));
+        }
         let bytes = message.destination.len() + message.id.len() + message.header_bytes() + message.body().len();
         if !take(&self.upload_left, bytes) {
             return Err(SendError::Refused(self.noted(EgressError::UploadSpent).to_string()));
@@ -82,7 +89,7 @@ impl CallEgress {
         }
         let admit = |message: &Outgoing| {
             self.check_destination(name, &message.destination)?;
-            self.spend_upload(message)?;
+            self.admit_content(message)?;
             ids.reserve(name, &message.id)
         };
         let mut results: Vec<_> = messages.iter().map(admit).collect();

@@ -14,11 +14,16 @@ use hmac::{Hmac, KeyInit, Mac};
 use secrecy::{ExposeSecret, SecretString};
 use sha2::Sha256;
 
+use crate::credentials::jwt;
+
 /// Services issue keys both with and without padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
+
+/// 32 zeros in base64.
+const STAND_IN: &str = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
 
 /// The operator's secrets by name. `Debug`, errors and logs never show their values. Clones share them, so that a
 /// rotated secret reaches every plugin.
@@ -31,6 +36,8 @@ pub struct Secrets(Arc<ArcSwap<BTreeMap<String, SecretString>>>, Arc<Declared>);
 struct Declared {
     /// The names in `[secrets]`, including those without a value on this machine.
     names: Vec<String>,
+    /// `[sandbox] read_secrets`.
+    readable: Vec<String>,
     overrides: BTreeMap<String, String>,
     /// The plugins with an override that has no value on this machine.
     incomplete: Vec<String>,
@@ -56,7 +63,7 @@ impl Secrets {
     pub fn with_stand_ins<'a>(&self, names: impl Iterator<Item = &'a String>) -> Secrets {
         let mut all = BTreeMap::clone(&self.0.load());
         for name in names {
-            all.entry(name.clone()).or_insert_with(|| BASE64.encode([0; 32]).into());
+            all.entry(name.clone()).or_insert_with(|| STAND_IN.into());
         }
         Secrets(Arc::new(ArcSwap::from_pointee(all)), self.1.clone())
     }
@@ -76,6 +83,16 @@ impl Secrets {
     pub fn declaring(mut self, names: Vec<String>) -> Secrets {
         Arc::make_mut(&mut self.1).names = names;
         self
+    }
+
+    pub fn with_readable(mut self, names: Vec<String>) -> Secrets {
+        Arc::make_mut(&mut self.1).readable = names;
+        self
+    }
+
+    /// The secrets that a manifest may allow its plugin to read.
+    pub fn readable(&self) -> &[String] {
+        &self.1.readable
     }
 
     pub fn with_overrides(mut self, overrides: BTreeMap<String, String>, incomplete: Vec<String>) -> Secrets {
@@ -158,6 +175,24 @@ pub fn ed25519(secret: &SecretString, data: &[u8]) -> Result<[u8; 64], WrongKind
         _ => return Err(WrongKind),
     };
     Ok(SigningKey::from_bytes(&seed).sign(data).to_bytes())
+}
+
+/// Returns the signature of a JSON Web Token. `name` is the secret's, for errors.
+pub fn sign_token(name: &str, secret: &SecretString, algorithm: &str, data: &[u8]) -> Result<Vec<u8>, String> {
+    let (name, text) = (format!("secret {name:?}"), secret.expose_secret());
+    match (algorithm, ed25519(secret, data)) {
+        ("HS256", _) => {
+            return mac(text.as_bytes(), data).map(Vec::from).map_err(|WrongKind| format!("{name} is empty"));
+        }
+        ("EdDSA", Ok(signature)) => return Ok(signature.into()),
+        // A test case has no real key, and nothing verifies its tokens.
+        (_, Ok(signature)) if text == STAND_IN && jwt::ALGORITHMS.contains(&algorithm) => return Ok(signature.into()),
+        _ => {}
+    }
+    let account: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
+    // Environment variables often have the line breaks of a key as `\n`.
+    let pem = account["private_key"].as_str().unwrap_or(text).replace("\\n", "\n");
+    jwt::sign_with(&name, &pem, algorithm, data)
 }
 
 /// Returns the valid `webhook-signature` entries for `content`: one for each way to interpret the secret, and none if

@@ -7,6 +7,7 @@ use crate::code_section;
 use crate::embedded::builtin::component_of;
 use crate::embedded::engine::ENGINE;
 use crate::executable::Executable;
+use crate::imports::{self, Import};
 
 /// A plugin's file with its manifest and signature, read once: the same bytes are hashed, checked and compiled.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +26,7 @@ pub struct Content {
     /// Whether the manifest names a built-in component.
     pub is_built_in: bool,
     pub executable: Executable,
-    /// The content of the component's code section. Empty if it has none.
+    /// The content of the component's code section, or the files that the source file imports. Empty if it has none.
     pub code: Bytes,
 }
 
@@ -66,6 +67,17 @@ impl Content {
             executable: ENGINE.clone(),
             code: Bytes::new(),
         }
+    }
+
+    /// Adds the files that a source file imports, in the form of [`Content::code`]. The digest covers their paths and texts.
+    pub fn with_imports(mut self, code: Bytes) -> Content {
+        for Import { path, text, .. } in imports::decode(&code) {
+            let file = Sha256::new().chain_update(path).chain_update([0]).chain_update(text).finalize();
+            self.digest = hex::encode(
+                Sha256::new().chain_update("import").chain_update(self.digest).chain_update(file).finalize(),
+            );
+        }
+        Content { code, ..self }
     }
 
     /// Attaches a signature.

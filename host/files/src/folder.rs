@@ -1,6 +1,7 @@
 //! Decides which files in a folder are plugins, and reads them.
 
 use std::fs::{self, Metadata};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -8,6 +9,7 @@ use std::path::{Path, PathBuf};
 use crate::content::Content;
 use crate::embedded::builtin::component_of;
 use crate::file::{COMPONENT_BYTES_MAX, MANIFEST_BYTES_MAX, check_name, read_regular, regular};
+use crate::imports::{self, Import};
 use crate::source::{self, SOURCE_BYTES_MAX, has_handler, is_source};
 
 /// The largest signature that is read. Bytes.
@@ -44,9 +46,17 @@ pub struct Stamps {
     component: Stamp,
     manifest: Option<Stamp>,
     signature: Option<Stamp>,
+    /// A hash of the files that a source file imports, and of their signatures.
+    imports: u64,
+    has_imports_in_subfolders: bool,
 }
 
 impl Stamps {
+    /// Returns whether the plugin has a file whose changes a watch on its folder doesn't report.
+    pub fn has_imports_in_subfolders(&self) -> bool {
+        self.has_imports_in_subfolders
+    }
+
     /// Returns whether the manifest was removed since `before`, or the file that took precedence over this one.
     pub fn lost_a_file(&self, before: &Stamps) -> bool {
         (before.manifest.is_some() && self.manifest.is_none()) || self.rank > before.rank
@@ -136,7 +146,10 @@ pub fn read_one(path: &Path) -> Result<(String, Content), String> {
 
 /// Reads a plugin. Returns `None` if it changed during the read.
 pub fn read_plugin(path: &Path, known: Option<&Stamps>) -> io::Result<Option<Found>> {
-    let before = stamps(path)?;
+    // Which files a source imports depends on its text, so they are read for every scan.
+    let source = is_source(path).then(|| read_source(path)).transpose()?;
+    let imports = source.as_ref().map_or(Ok(vec![]), |source| read_imports(path, source))?;
+    let before = stamps(path, &imports)?;
     if before.component.size == 0 {
         // Empty files must not count toward the plugin limit, or they could crowd out real plugins.
         return Err(io::Error::other("the file is empty"));
@@ -147,17 +160,29 @@ pub fn read_plugin(path: &Path, known: Option<&Stamps>) -> io::Result<Option<Fou
     let component = if is_source(path) { read_source(path)? } else { read_regular(path, COMPONENT_BYTES_MAX)? };
     let manifest = before.manifest.map(|_| read_regular(&manifest_of(path), MANIFEST_BYTES_MAX)).transpose()?;
     let signature = before.signature.map(|_| read_regular(&signature_of(path), SIGNATURE_BYTES_MAX)).transpose()?;
-    if stamps(path)? != before || component.len() as u64 != before.component.size {
+    let has_changed =
+        source.is_some_and(|source| source != component || read_imports(path, &source).ok().as_ref() != Some(&imports));
+    if has_changed || stamps(path, &imports)? != before || component.len() as u64 != before.component.size {
         return Ok(None);
     }
     let text = |part, bytes| String::from_utf8(bytes).map_err(|_| io::Error::other(format!("its {part} is not UTF-8")));
     let manifest = manifest.map(|bytes| text("manifest", bytes)).transpose()?;
     let signature = signature.map(|bytes| text("signature", bytes)).transpose()?;
     let content = match path.file_name().filter(|_| is_source(path)) {
-        Some(file) => Content::of_source(&file.to_string_lossy(), component.into(), manifest),
+        Some(file) => Content::of_source(&file.to_string_lossy(), component.into(), manifest)
+            .with_imports(imports::encode(&imports)),
         None => Content::new(component.into(), manifest),
     };
     Ok(Some(Found { file: path.into(), stamps: before, content: Some(content.signed(signature)) }))
+}
+
+fn read_imports(path: &Path, source: &[u8]) -> io::Result<Vec<Import>> {
+    let mut imports = imports::read(path, source)?;
+    for import in &mut imports {
+        let signature = read_regular(&signature_of(&path.with_file_name(&import.path)), SIGNATURE_BYTES_MAX);
+        import.signature = signature.ok().map(|bytes| String::from_utf8_lossy(&bytes).into());
+    }
+    Ok(imports)
 }
 
 fn read_source(path: &Path) -> io::Result<Vec<u8>> {
@@ -181,7 +206,7 @@ fn signature_of(component: &Path) -> PathBuf {
     }
 }
 
-fn stamps(path: &Path) -> io::Result<Stamps> {
+fn stamps(path: &Path, imports: &[Import]) -> io::Result<Stamps> {
     let beside = |part, path: PathBuf| match fs::metadata(&path) {
         // A manifest that is a dangling link was not removed.
         Err(error) if error.kind() == io::ErrorKind::NotFound && !(part == "manifest" && path.is_symlink()) => Ok(None),
@@ -195,6 +220,8 @@ fn stamps(path: &Path) -> io::Result<Stamps> {
         component: Stamp::of(&regular(fs::metadata(path)?)?),
         manifest: beside("manifest", manifest_of(path))?,
         signature: beside("signature", signature_of(path))?,
+        imports: BuildHasherDefault::<DefaultHasher>::default().hash_one(imports),
+        has_imports_in_subfolders: imports.iter().any(|import| import.path.contains('/')),
     })
 }
 

@@ -3,6 +3,7 @@
 //! ```text
 //! folder.rs        decides which files are plugins, and reads them
 //! source.rs        recognizes JavaScript and TypeScript that export a handler
+//! imports.rs       finds the files that they import
 //! manifest/        reads a plugin's topics, grants and limits
 //! content.rs       the bytes of one version, and their digest
 //! code_section.rs  code that is appended to an interpreter's component
@@ -18,6 +19,7 @@ mod file;
 mod folder;
 #[doc(hidden)]
 pub mod fuzzing;
+mod imports;
 mod limits;
 pub mod manifest;
 mod source;

@@ -6,6 +6,7 @@ use std::fmt;
 use minisign_verify::{Error, PublicKey, Signature};
 
 use crate::content::Content;
+use crate::imports::{self, Import};
 
 /// `[trust]` in `outboxd.toml`. By default, any file in the plugin folder may be loaded.
 #[derive(Clone, Debug, Default)]
@@ -60,21 +61,37 @@ impl Trust {
                 true => Ok(()),
                 false => Err("its component is built in and cannot be signed, and [trust] minisign_key requires a signature; add its digest to [trust.pins]".into()),
             },
-            Some(MinisignKey { key, .. }) => check_signature(key, name, content),
+            Some(MinisignKey { key, .. }) => check_signatures(key, name, content),
             None => Ok(()),
         }
     }
 }
 
-fn check_signature(key: &PublicKey, name: &str, content: &Content) -> Result<(), String> {
-    let file = content.source_file.clone().unwrap_or_else(|| format!("{name}.wasm")) + ".minisig";
-    let Some(text) = &content.signature else {
+fn check_signatures(key: &PublicKey, name: &str, content: &Content) -> Result<(), String> {
+    let signature = content.signature.as_deref();
+    let Some(file) = &content.source_file else {
+        return check_signature(key, (&format!("{name}.wasm"), "component"), &content.component, signature);
+    };
+    check_signature(key, (file, "source file"), &content.component, signature)?;
+    imports::decode(&content.code).iter().try_for_each(|Import { path, text, signature }| {
+        let checked = check_signature(key, (path, "source file"), text.as_bytes(), signature.as_deref());
+        checked.map_err(|why| format!("its import {path}: {why}"))
+    })
+}
+
+fn check_signature(
+    key: &PublicKey,
+    (file, what): (&str, &str),
+    bytes: &[u8],
+    signature: Option<&str>,
+) -> Result<(), String> {
+    let file = format!("{file}.minisig");
+    let Some(text) = signature else {
         return Err(format!("it is not signed, and [trust] minisign_key requires a signature; put {file} beside it"));
     };
     let signature = Signature::decode(text).map_err(|error| format!("{file} is not a minisign signature: {error}"))?;
-    let what = if content.source_file.is_some() { "source file" } else { "component" };
     // `true` also accepts the legacy signatures of `minisign -l`, which are plain Ed25519 over the whole file.
-    match key.verify(&content.component, &signature, true) {
+    match key.verify(bytes, &signature, true) {
         Ok(()) => Ok(()),
         Err(Error::UnexpectedKeyId) => Err(format!("{file} was signed with a different key than [trust] minisign_key")),
         Err(error) => Err(format!("{file} does not match the {what}: {error}")),

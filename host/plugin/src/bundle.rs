@@ -30,7 +30,7 @@ impl Bundle {
         let (shared, wasmtime) = (cache.clone(), sandbox.engine.clone());
         let compiled = tokio::task::spawn_blocking(move || shared.component(&wasmtime, &engine));
         let engine = compiled.await.map_err(|error| format!("the compiler failed, please report it: {error}"))??;
-        let bytecode = script::compile(&sandbox, engine.clone(), &self.file, self.source, self.source_map).await?;
+        let bytecode = script::compile(&sandbox, engine.clone(), &self.file, self.source, self.source_map, &[]).await?;
         let state = script::preload(&sandbox, engine, &self.file, &bytecode).await?;
         Ok((bytecode, state))
     }

@@ -11,7 +11,7 @@ use metrics::gauge;
 use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, PluginConcurrency, Route};
 use outboxd_base::schedule::Schedule;
 use outboxd_core::concurrency::{CONCURRENCY_START, CallEnd, Concurrency, Headroom, Restraint, Started};
-use outboxd_core::failure::{Contacts, Past};
+use outboxd_core::failure::{CallDetails, Past};
 use outboxd_core::{Claim, CopyTopic, Outcome, Reason, Routing, Target};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -158,13 +158,13 @@ impl Handler for ObservedHandler {
         self.attempt(claim, &Past::default(), call).await.0
     }
 
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, control: CallControl) -> (Handled, Contacts) {
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, control: CallControl) -> (Handled, CallDetails) {
         self.shared.running.fetch_add(1, Relaxed);
         let started = self.state.lock().concurrency.start(now(), past.is_retry, claim.lapses > 0);
         let mut call = Call { handler: self, started, end: CallEnd::Other };
-        let (handled, contacts) = self.inner.attempt(claim, past, control).await;
+        let (handled, details) = self.inner.attempt(claim, past, control).await;
         call.end = end_of(&handled, &claim.message.topic, started);
-        (handled, contacts)
+        (handled, details)
     }
 
     fn threads(&self) -> Option<Handle> {

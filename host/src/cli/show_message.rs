@@ -8,7 +8,7 @@ use outboxd_admin::operations::filter::IdPart;
 use outboxd_admin::operations::format::{fate, pretty_json, short_digest, trace_id};
 use outboxd_admin::operations::story::{Children, Story, is_redriven_before, is_replayed_before};
 use outboxd_core::{binary, one_line, safe_text};
-use outboxd_store::{HistoryEntry, MessageDetail, MessageSummary, TopicStats};
+use outboxd_store::{AttemptLog, HistoryEntry, MessageDetail, MessageSummary, TopicStats};
 
 use super::options::Global;
 use super::output::{self, moment, relative, span};
@@ -39,16 +39,16 @@ pub async fn show(global: &Global, id: &IdPart, json: bool) -> anyhow::Result<()
         output::line(format!("{:<10} {}", "outbox", found.name));
     }
     // The counts only tell whether the topic is paused, so the message is shown without them if they fail.
-    output::line(render(&story, &store.bounded_stats().await.unwrap_or_default()));
+    output::line(render(&story, &store.bounded_stats().await.unwrap_or_default(), &store.attempt_logs(id).await?));
     Ok(())
 }
 
 /// Formats what a message's own row contains. `topics` tell whether its topic is paused.
 pub fn story(message: &MessageDetail, topics: &[TopicStats]) -> String {
-    render(&Story::of(message.clone()), topics)
+    render(&Story::of(message.clone()), topics, &[])
 }
 
-fn render(story: &Story, topics: &[TopicStats]) -> String {
+fn render(story: &Story, topics: &[TopicStats], logs: &[AttemptLog]) -> String {
     let (message, summary) = (&story.message, &story.message.summary);
     let mut text = String::new();
     let mut line = |name: &str, value: String| {
@@ -126,7 +126,7 @@ fn render(story: &Story, topics: &[TopicStats]) -> String {
             text.push_str("\nredriven\n");
         }
         if let Some(entry) = message.history.get(index) {
-            let _ = writeln!(text, "\n{}", attempt(entry, trace_id(message, entry)));
+            let _ = writeln!(text, "\n{}", attempt(entry, trace_id(message, entry), AttemptLog::of(entry, logs)));
         }
     }
     text.truncate(text.trim_end().len());
@@ -178,7 +178,7 @@ fn state(message: &MessageDetail) -> String {
     format!("{}{reason}{when}", summary.state)
 }
 
-fn attempt(entry: &HistoryEntry, trace: Option<&str>) -> String {
+fn attempt(entry: &HistoryEntry, trace: Option<&str>, log: Option<&str>) -> String {
     let mut text =
         format!("attempt {:<3} {}  {}, took {}", entry.attempt, moment(entry.at_ms), entry.result, span(entry.took_ms));
     if let Some(reason) = &entry.reason {
@@ -190,12 +190,16 @@ fn attempt(entry: &HistoryEntry, trace: Option<&str>) -> String {
     if let Some(digest) = &entry.digest {
         let _ = write!(text, ", plugin {}", one_line(&short_digest(digest), 100));
     }
-    let trace = trace.map(str::to_owned);
-    for (name, value) in
-        [("error", &entry.error), ("request", &entry.request), ("response", &entry.response), ("trace", &trace)]
-    {
+    let (trace, log) = (trace.map(str::to_owned), log.map(str::to_owned));
+    for (name, value) in [
+        ("error", &entry.error),
+        ("request", &entry.request),
+        ("response", &entry.response),
+        ("log", &log),
+        ("trace", &trace),
+    ] {
         if let Some(value) = value.as_ref().filter(|value| !value.is_empty()) {
-            let _ = write!(text, "\n    {name}: {}", indented(value, 2000));
+            let _ = write!(text, "\n    {name}: {}", indented(value, 4000));
         }
     }
     text

@@ -10,7 +10,10 @@ use serde::Serialize;
 
 use crate::retries::UNCALLED;
 use crate::row::milliseconds;
-use crate::{HistoryEntry, Note, Notes, OnDelivered, StoreError};
+use crate::{HistoryEntry, Notes, OnDelivered, StoreError};
+
+/// The most of a handler's log that an entry of the history keeps.
+const HISTORY_LOG_BYTES_MAX: usize = 2200;
 
 /// The longest error in a history entry. A row with 20 entries stays under 80 KiB, even if every byte of its errors is
 /// escaped.
@@ -65,6 +68,8 @@ pub(crate) struct Entry {
     trace_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) wait: Option<Wait>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    log: Option<String>,
 }
 
 impl Change {
@@ -77,10 +82,8 @@ impl Change {
             Transition::Dead { .. } => ("dead", Duration::ZERO),
         };
         let cause = transition.cause();
-        let wait = match notes.get(&settlement.id) {
-            Some(Note::Wait(wait)) => Some(*wait),
-            Some(Note::Events(_)) | None => None,
-        };
+        let note = notes.get(&settlement.id);
+        let wait = note.and_then(|note| note.wait);
         // A message that failed may wait for long, and must not keep a limited key's other messages waiting.
         let has_failed = wait.is_some() && cause.is_some_and(|(reason, _)| !UNCALLED.contains(&reason));
         let frees_key = settlement.order.frees_key(transition)
@@ -118,6 +121,7 @@ impl Change {
                 unanswered: clues.unanswered,
                 trace_id: clues.trace_id,
                 wait,
+                log: note.and_then(|note| note.log.as_deref()).map(|log| short(log, HISTORY_LOG_BYTES_MAX)),
             },
         }
     }
@@ -128,7 +132,13 @@ impl Change {
         if self.state == DELETED {
             self.state = State::Delivered.as_str();
         }
-        let texts = [&mut self.error, &mut self.entry.error, &mut self.entry.response, &mut self.entry.digest];
+        let texts = [
+            &mut self.error,
+            &mut self.entry.error,
+            &mut self.entry.response,
+            &mut self.entry.digest,
+            &mut self.entry.log,
+        ];
         for text in texts.into_iter().flatten() {
             *text = ascii(text, chars_max);
         }

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use outboxd_core::{Checkpoint, Draft, FollowUp, Held, LeaseStatus, Lineage, Settlement, Transition, binary};
 
 use crate::row::fence;
-use crate::{Note, Notes, OutboxAdmin, StoreError};
+use crate::{Notes, OutboxAdmin, StoreError};
 
 /// The effects of a batch, each with the lease of its message.
 #[derive(Clone, Default)]
@@ -54,8 +54,8 @@ impl Effects {
                     FollowUp::New(draft) => effects.drafts.push((held, draft)),
                 }
             }
-            if let Some(Note::Events(events)) = notes.get(&held.id) {
-                effects.drafts.extend(events.iter().map(|event| (held, event.clone())));
+            if let Some(note) = notes.get(&held.id) {
+                effects.drafts.extend(note.events.iter().map(|event| (held, event.clone())));
             }
             if settlement.has_checkpoint && settlement.transition == Transition::Delivered {
                 effects.checkpoints.push(held);

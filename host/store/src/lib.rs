@@ -48,7 +48,7 @@ mod way;
 
 pub use admin::kept::Kept;
 pub use admin::records::Scanned as Sifted;
-pub use admin::records::{Extent, Intervention, Listed, MessageStatus, OutboxRecords, Scanned, Search};
+pub use admin::records::{AttemptLog, Extent, Intervention, Listed, MessageStatus, OutboxRecords, Scanned, Search};
 pub use admin::replay::{NewCopy, OutboxReplay, ReplayFacts, Requeue};
 pub use admin::rollups::{Period, Tallies, Tally, TallySheet};
 pub use admin::waits::{EndpointCounts, KeyWait, TopicWaits};

@@ -26,12 +26,14 @@ pub struct ClaimTerms {
 }
 
 /// What is written together with a result.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Note {
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Note {
     /// Why a retried or released message waits.
-    Wait(Wait),
+    pub wait: Option<Wait>,
     /// The events to publish for a dead letter.
-    Events(Vec<Draft>),
+    pub events: Vec<Draft>,
+    /// The last lines that the handler of a failed attempt has logged.
+    pub log: Option<String>,
 }
 
 /// The notes of those results that have one.

@@ -1,6 +1,7 @@
 // Compiles a source file or a bundle to bytecode, and says where it is wrong.
 import { host } from './host.ts';
 import { compilePlaces } from './places.ts';
+import type { Mistake } from './typescript.ts';
 import { decode } from './web/bytes.ts';
 
 /** Without a message, it means that the source exports no `handle`. */
@@ -15,7 +16,11 @@ const HANDLE = /\bhandle(?:r|Batch)?\b/;
 const EXPORTS_HANDLE =
   /\bexport\s+(?:(?:async\s+)?function|const|let|var)\s+handle(?:r|Batch)?\b|\bexport\s*(?:default\s*)?\{[^}]*\bhandle(?:r|Batch)?\b/;
 
-export function compile(name: string, bytes: Uint8Array, map?: string): { bytecode: Uint8Array; places: Uint8Array } | Rejection {
+/** The files that a source may import, by path. */
+type Files = Map<string, string>;
+
+/** Returns the parts of src/code.rs. */
+export function compile(name: string, bytes: Uint8Array, imports: Uint8Array, map?: string): { parts: Uint8Array[] } | Rejection {
   let source: string;
   try {
     if (bytes[0] === 0 || bytes[1] === 0) throw new TypeError('UTF-16 without a byte order mark');
@@ -32,35 +37,73 @@ export function compile(name: string, bytes: Uint8Array, map?: string): { byteco
   } catch (error) {
     return { message: `the source map is invalid: ${(error as Error).message}` };
   }
-  const bytecode = bytecodeOf(name, source);
-  if (bytecode instanceof Uint8Array) return { bytecode, places };
+  const listed: { path: string; text: string }[] = imports.length > 0 ? JSON.parse(decode(imports)) : [];
+  const modules = modulesOf([name], source, new Map(listed.map(({ path, text }) => [path, text.replace(/^\ufeff/, '')])));
+  if (Array.isArray(modules)) return { parts: [places, ...modules] };
   // A broken script that merely lies in the plugin folder is not an error.
-  return EXPORTS_HANDLE.test(source) ? bytecode : {};
+  return EXPORTS_HANDLE.test(source) ? modules : {};
 }
 
-function bytecodeOf(name: string, source: string): Uint8Array | Rejection {
+/** Returns the bytecode of the first of `importers`, after that of the files that it imports and that aren't compiled yet. */
+function modulesOf(importers: [string, ...string[]], source: string, files: Files): Uint8Array[] | Rejection {
+  const [name] = importers;
   const isTypeScript = /\.m?ts$/.test(name);
-  try {
-    const script = isTypeScript ? host.loadTypeScript().removeTypes(source) : source;
-    return typeof script === 'string' ? host.bytecode(name, script) : { message: script.message, ...position(source, script.at) };
-  } catch (error) {
-    if (!(error instanceof Error)) return { message: 'the file is too large to compile' };
-    const module = /^could not load module(?: filename)? '(.*)'$/.exec(error.message)?.[1];
-    if (module !== undefined) return unknownImport(module, source);
-    const [, line = 0, column = 0] = /^\s*at (?!outboxd:)[^(\n]*:(\d+):(\d+)$/m.exec(error.stack ?? '') ?? [];
-    // Removing types keeps lines, but not columns.
-    return { message: `${error.name}: ${error.message}`, line: Number(line), column: isTypeScript ? 0 : Number(column) };
+  // The host names the plugin's own file.
+  const located = ({ message, line, column }: Rejection): Rejection =>
+    importers.length > 1
+      ? { message: `${[name, line, column].filter(Boolean).join(':')}: ${message}` }
+      : { message, line, column };
+  const modules: Uint8Array[] = [];
+  let script: string | Mistake | undefined;
+  // QuickJS names one missing import at a time.
+  for (;;) {
+    try {
+      script ??= isTypeScript ? typeScript().removeTypes(source) : source;
+      if (typeof script !== 'string') return located({ message: script.message, ...position(source, script.at) });
+      return [...modules, host.bytecode(name, script)];
+    } catch (error) {
+      if (!(error instanceof Error)) return located({ message: 'the file is too large to compile' });
+      const module = /^could not load module(?: filename)? '(.*)'$/.exec(error.message)?.[1];
+      if (module === undefined) {
+        const [, line = 0, column = 0] = /^\s*at (?!outboxd:)[^(\n]*:(\d+):(\d+)$/m.exec(error.stack ?? '') ?? [];
+        // Removing types keeps lines, but not columns.
+        return located({
+          message: `${error.name}: ${error.message}`,
+          line: Number(line),
+          column: isTypeScript ? 0 : Number(column),
+        });
+      }
+      const text = files.get(module);
+      if (text === undefined) return located(unknownImport(module, source, importers.includes(module)));
+      files.delete(module);
+      const imported = modulesOf([module, ...importers], text, files);
+      if (!Array.isArray(imported)) return imported;
+      modules.push(...imported);
+    }
   }
 }
 
-function unknownImport(module: string, source: string): Rejection {
-  // QuickJS has already removed the `./` of a relative path.
-  const found = new RegExp(`(?<=\\b(?:from|import)\\s*)["']((?:\\./)?${RegExp.escape(module)})["']`).exec(source);
+let loaded: ReturnType<typeof host.loadTypeScript> | undefined;
+
+function typeScript(): ReturnType<typeof host.loadTypeScript> {
+  loaded ??= host.loadTypeScript();
+  return loaded;
+}
+
+function unknownImport(module: string, source: string, isCircular: boolean): Rejection {
+  // QuickJS has already resolved a relative path.
+  const file = RegExp.escape(module.split('/').at(-1) as string);
+  const found = new RegExp(`(?<=\\b(?:from|import)\\s*)["']((?:[^"'\n]*/)?${file})["']`).exec(source);
   const written = found?.[1] ?? module;
-  const advice = /^\.\/outboxd\.[jt]s$/.test(written)
-    ? 'import from "outboxd" instead'
-    : 'a source file can only import "outboxd"; to use packages or several files, create a project with `outboxd plugin new NAME --lang ts`';
+  const advice = isCircular ? 'the imports form a cycle; move what both files need into a third one' : adviceFor(written, module);
   return { message: `cannot import "${written}": ${advice}`, ...(found && position(source, found.index)) };
+}
+
+function adviceFor(written: string, resolved: string): string {
+  if (/^\.\/outboxd\.[jt]s$/.test(written)) return 'import from "outboxd" instead';
+  if (resolved.startsWith('../') || written.startsWith('/')) return 'it is outside the plugin folder';
+  if (written.startsWith('.')) return 'there is no such source file; write its full name, as in "./_money.ts"';
+  return 'a source file can only import "outboxd" and files such as "./_money.ts"; to use packages, create a project with `outboxd plugin new NAME --lang ts`';
 }
 
 function position(source: string, at: number): { line: number; column: number } {

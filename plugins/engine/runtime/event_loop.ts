@@ -1,4 +1,5 @@
-// Timers, and errors that no code handled. QuickJS keeps the queue of promise jobs.
+// Timers, requests in flight, and errors that no code handled. QuickJS keeps the queue of promise jobs.
+import type { Exchanged } from './host.ts';
 import { host } from './host.ts';
 
 export type Ending = { returned: unknown } | { error: unknown };
@@ -25,6 +26,8 @@ const timers = new Map<number, Timer>();
 let lastTimerId = 0;
 /** Timers up to this one belong to the top level or to earlier calls. */
 let lastEarlierTimerId = 0;
+/** The callbacks of the requests in flight, by ID. */
+const requests = new Map<number, (result: Exchanged | Error) => void>();
 /** Errors by the rejected promise or the callback that they came from. */
 const unhandled = new Map<unknown, unknown>();
 
@@ -113,6 +116,14 @@ function clear(timer: Timer): void {
   timers.delete(timer.id);
 }
 
+export function awaitRequest(id: number, callback: (result: Exchanged | Error) => void): void {
+  requests.set(id, callback);
+}
+
+export function abortRequest(id: number): void {
+  if (requests.delete(id)) host.abortRequest(id);
+}
+
 export function trackRejection(promise: unknown, reason: unknown, isHandled: boolean): void {
   if (isHandled) unhandled.delete(promise);
   else unhandled.set(promise, reason);
@@ -143,24 +154,38 @@ export function settle(start: () => unknown): Ending | undefined {
     ending = { error };
   }
   host.runJobs();
-  while (!ending && timers.size > 0) {
-    const timer = nextTimer();
-    const delayMs = timer.dueMs - now();
-    if (delayMs > 0) host.sleep(delayMs);
-    fire(timer);
-  }
+  while (!ending && timers.size + requests.size > 0) runNextEvent();
   return ending;
 }
 
+/** Waits for a response or the next timer, whichever comes first, and runs its callback. */
+function runNextEvent(): void {
+  const timer = nextTimer();
+  const delayMs = timer && Math.max(timer.dueMs - now(), 0);
+  if (requests.size > 0) {
+    const finished = host.waitForRequest(delayMs);
+    if (finished) {
+      const callback = requests.get(finished[0]);
+      requests.delete(finished[0]);
+      callback?.(finished[1]);
+      host.runJobs();
+      return;
+    }
+  } else if (delayMs) host.sleep(delayMs);
+  if (timer) fire(timer);
+}
+
 /**
- * Runs the timers that are left when the handler has returned, without waiting for them. A timeout that is no longer needed then
+ * Finishes the requests that are left when the handler has returned, and runs its timers without waiting for them. A timeout that is no longer needed then
  * delays no message, and work behind a forgotten `await` is not lost. Intervals end here.
  */
-export function runRemainingTimers(): void {
+export function runRemainingEvents(): void {
   let turnsLeft = timers.size + LATE_TIMERS_MAX;
   let hasStoppedInterval = false;
-  while (timers.size > 0) {
+  for (;;) {
+    while (requests.size > 0) runNextEvent();
     const timer = nextTimer();
+    if (!timer) break;
     turnsLeft -= 1;
     if (turnsLeft < 0) host.exit('timers keep starting new timers after handle has returned: clear them, or call unref()');
     if (timer.hasRef && !timer.repeats) {
@@ -183,10 +208,11 @@ export function withUnhandled(ending: Ending | undefined): Ending | undefined {
 }
 
 /** Of two timers that are due at the same time, returns the older. */
-function nextTimer(): Timer {
+function nextTimer(): Timer | undefined {
   let next: Timer | undefined;
+  if (timers.size === 0) return undefined;
   for (const timer of timers.values()) if (!next || timer.dueMs < next.dueMs) next = timer;
-  return next as Timer;
+  return next;
 }
 
 function fire(timer: Timer): void {

@@ -15,7 +15,7 @@ interface HostRequest {
 
 /** Names and values in one string, which only src/requests.rs reads and writes. */
 export type PackedHeaders = string;
-export type Exchanged = [status: number, headers: PackedHeaders, body: Uint8Array];
+export type Exchanged = [status: number, headers: PackedHeaders, body: Uint8Array, whyUnreadable: string | undefined];
 
 interface HostResponse {
   status: number;
@@ -53,15 +53,26 @@ interface Host {
   log(level: Level, context: string, message: string): void;
 
   // src/requests.rs
-  exchange(
+  exchange(method: string, url: string, headers: Pairs, body: Uint8Array | string): Exchanged;
+  startRequest(
     method: string,
     url: string,
     headers: Pairs | PackedHeaders,
     body: Uint8Array | string,
     timeoutMs: number | undefined,
-  ): Exchanged;
+    key: string | undefined,
+  ): number;
+  waitForRequest(timeoutMs: number | undefined): [id: number, result: Exchanged | Error] | undefined;
+  abortRequest(id: number): void;
+  nextKey(method: string, url: string, body: Uint8Array): string;
   packHeaders(headers: object, defaultType: string | undefined): PackedHeaders | undefined;
   unpackHeaders(headers: PackedHeaders): Pairs;
+
+  // src/secrets.rs
+  placeholder(name: string): string;
+  findPlaceholder(text: string): number | undefined;
+  readSecret(name: string): string;
+  sign(secret: string, algorithm: string, data: Uint8Array): Uint8Array;
 
   // src/system.rs
   monotonicMs(): number;
@@ -93,6 +104,8 @@ export const state = {
   messageId: undefined as string | undefined,
   /** Whether the top level is running during a build, whose results all messages will share. */
   isSnapshot: false,
+  /** Whether the plugin has had a secret or a signature, which any body may then contain. */
+  hasSecrets: false,
 };
 
 /** Returns the current message's ID. Throws at the top level, which also runs when a plugin is validated or built. */

@@ -4,7 +4,7 @@ import type { Outcome } from './batches.ts';
 import { outcomesOf } from './batches.ts';
 import type { Rejection } from './compile.ts';
 import type { Ending } from './event_loop.ts';
-import { runRemainingTimers, settle, stopClock, withUnhandled } from './event_loop.ts';
+import { runRemainingEvents, settle, stopClock, withUnhandled } from './event_loop.ts';
 import { host, state } from './host.ts';
 import { returnedText, thrownText } from './mistakes.ts';
 import { usePlaces } from './places.ts';
@@ -99,6 +99,6 @@ function addContentType(message: Message): void {
 function complete(name: string, messageId: string, start: () => unknown): Ending {
   state.messageId = messageId;
   const settled = settle(start);
-  runRemainingTimers();
+  runRemainingEvents();
   return withUnhandled(settled) ?? host.exit(`${name} ${NEVER}`);
 }

@@ -1,6 +1,6 @@
 // Describes a plugin's own mistakes for the message's error.
 import { placesOf } from './places.ts';
-import { Failure } from './sdk/failures.ts';
+import { causesOf, Failure } from './sdk/failures.ts';
 
 /** The host shows the last six lines of stderr. Some describe the error, and the others its place. */
 const MESSAGE_LINES_MAX = 3;
@@ -8,6 +8,8 @@ const PLACES_MAX = 3;
 
 /** Globals of Node.js and browsers that a project's build adds. */
 const POLYFILLED = /^(Intl|Buffer|process|require|module|exports|global|DOMParser|\w+Stream) is not defined$/;
+
+const IN_BROWSERS = /^(document|window|location|localStorage|XMLHttpRequest|WebAssembly|Worker) is not defined$/;
 
 /** Describes a value that `handle` returned. */
 export function returnedText(value: unknown): string {
@@ -23,14 +25,17 @@ export function thrownText(error: unknown, who: string): string {
 }
 
 function hintFor(error: Error): string {
-  if (!(error instanceof ReferenceError && POLYFILLED.test(error.message))) return '';
+  if (!(error instanceof ReferenceError)) return '';
+  if (IN_BROWSERS.test(error.message))
+    return ": a plugin is not a browser; use the package's variant for edge runtimes, or call its API with fetch";
+  if (!POLYFILLED.test(error.message)) return '';
   return ': the engine does not have it; see docs/guides/handlers/javascript-runtime.md';
 }
 
 function textOf(error: Error): string {
   const name = error instanceof Failure ? 'Error' : error.name;
   const text = error.message ? `${name}: ${error.message}` : String(name);
-  return text.split('\n').slice(0, MESSAGE_LINES_MAX).join('\n');
+  return text.split('\n').slice(0, MESSAGE_LINES_MAX).join('\n') + causesOf(error).replace(/\s+/g, ' ');
 }
 
 export function shown(value: unknown): string {

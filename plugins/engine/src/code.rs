@@ -1,14 +1,20 @@
-//! A plugin's compiled code: the length of its bytecode, the bytecode, and the table for stack traces.
+//! A plugin's compiled code: the table for stack traces, and the bytecode of its modules. A module follows those that it imports.
 
 use rquickjs::{Ctx, Module, Result, WriteOptions};
 
-pub fn join(bytecode: &[u8], places: &[u8]) -> Vec<u8> {
-    [&bytecode.len().to_le_bytes(), bytecode, places].concat()
+/// Writes each part after its length.
+pub fn join<'a>(parts: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+    parts.flat_map(|part| part.len().to_le_bytes().into_iter().chain(part.iter().copied())).collect()
 }
 
-pub fn split(code: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (length, rest) = code.split_first_chunk()?;
-    rest.split_at_checked(usize::from_le_bytes(*length))
+pub fn split(mut code: &[u8]) -> Vec<&[u8]> {
+    let next = || {
+        let (length, rest) = code.split_first_chunk()?;
+        let (part, rest) = rest.split_at_checked(usize::from_le_bytes(*length))?;
+        code = rest;
+        Some(part)
+    };
+    std::iter::from_fn(next).collect()
 }
 
 /// Compiles a module without running it. Fails if it imports a module that the runtime has not declared.

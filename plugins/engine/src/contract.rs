@@ -6,6 +6,7 @@ use crate::bindings::outboxd::plugin::messages::Message;
 use crate::bindings::outboxd::plugin::{brokers, context, http, outbox, secrets};
 use crate::bindings::wasi::config::store;
 use crate::bindings::wasi::logging::logging::{self, Level};
+use crate::secrets::with_marker;
 use crate::values::{self, Bytes, Pairs, Text};
 
 pub fn define(host: &Object<'_>) -> Result<()> {
@@ -28,8 +29,12 @@ pub fn define(host: &Object<'_>) -> Result<()> {
     values::define(host, "sendAllToBroker", send_all_to_broker)?;
     values::define(host, "protocolOf", protocol_of)?;
     values::define(host, "publish", publish)?;
-    values::define(host, "setting", |name: Text| store::get(&name.0).ok().flatten())?;
-    values::define(host, "settings", || Pairs(store::get_all().unwrap_or_default()))?;
+    values::define(host, "setting", |name: Text| store::get(&name.0).ok().flatten().map(with_marker))?;
+    values::define(host, "settings", || {
+        Pairs(
+            store::get_all().unwrap_or_default().into_iter().map(|(name, value)| (name, with_marker(value))).collect(),
+        )
+    })?;
     values::define(host, "log", log)
 }
 

@@ -5,8 +5,10 @@
 
 mod code;
 mod contract;
+mod keys;
 mod natives;
 mod requests;
+mod secrets;
 mod source_map;
 mod system;
 mod values;
@@ -74,6 +76,7 @@ fn start_runtime<'js>(ctx: &Ctx<'js>, bytecode: &[u8]) -> rquickjs::Result<Objec
     contract::define(&host)?;
     natives::define(&host)?;
     requests::define(&host)?;
+    secrets::define(&host)?;
     system::define(&host)?;
     let module = code::module(ctx, bytecode)?;
     module.meta()?.set("host", host)?;
@@ -108,10 +111,13 @@ fn or_exit<T>(ctx: &Ctx<'_>, result: rquickjs::Result<T>) -> T {
 /// Runs the top level of the plugin's code.
 fn load(ctx: &Ctx<'_>, is_for_snapshot: bool) -> Result<(), Rejection> {
     let mut bytes = bindings::outboxd::script::code::get();
-    let Some((bytecode, places)) = code::split(&bytes) else {
+    let parts = code::split(&bytes);
+    let [places, imports @ .., main] = &parts[..] else {
         return Err(invalid("the JavaScript engine has no code to run; it is not a plugin by itself".into()));
     };
-    let module = or_exit(ctx, code::module(ctx, bytecode));
+    secrets::choose_form(parts[1..].iter().copied());
+    imports.iter().for_each(|import| drop(or_exit(ctx, code::module(ctx, import))));
+    let module = or_exit(ctx, code::module(ctx, main));
     call::<_, ()>(ctx, "beginLoad", (Bytes(places.to_vec()), is_for_snapshot));
     if is_for_snapshot {
         // A snapshot does not store zeros.
@@ -142,6 +148,11 @@ fn require_loaded(ctx: &Ctx<'_>) {
         Err(Rejection::NoHandler) => system::exit("the plugin exports no `handle`"),
         Err(Rejection::Invalid(problem)) => system::exit(&problem.message),
     }
+}
+
+fn begin_call() {
+    keys::begin_call();
+    secrets::begin_call();
 }
 
 fn invalid(message: String) -> Rejection {
@@ -175,7 +186,7 @@ impl handler::Guest for Engine {
     fn handle(message: Message) -> Result<(), Failure> {
         context().with(|ctx| {
             require_loaded(&ctx);
-            requests::begin_call();
+            begin_call();
             let message = or_exit(&ctx, contract::message(&ctx, message));
             outcome(&ctx, call(&ctx, "handle", (message,)))
         })
@@ -193,7 +204,7 @@ impl batch_handler::Guest for Engine {
     fn handle_batch(messages: Vec<Message>) -> Vec<Result<(), Failure>> {
         context().with(|ctx| {
             require_loaded(&ctx);
-            requests::begin_call();
+            begin_call();
             let messages = messages.into_iter().map(|message| or_exit(&ctx, contract::message(&ctx, message)));
             let failures: Vec<Option<Object>> = call(&ctx, "handleBatch", (messages.collect::<Vec<_>>(),));
             failures.into_iter().map(|failure| outcome(&ctx, failure)).collect()
@@ -204,12 +215,12 @@ impl batch_handler::Guest for Engine {
 impl engine::Guest for Engine {
     fn compile(name: String, source: Vec<u8>, source_map: Option<String>) -> Result<Vec<u8>, Rejection> {
         context().with(|ctx| {
-            let compiled: Object = call(&ctx, "compile", (name, Bytes(source), source_map));
-            let Some(Bytes(bytecode)) = or_exit(&ctx, compiled.get("bytecode")) else {
+            let imports = Bytes(bindings::outboxd::script::code::get());
+            let compiled: Object = call(&ctx, "compile", (name, Bytes(source), imports, source_map));
+            let Some(parts) = or_exit(&ctx, compiled.get::<_, Option<Vec<Bytes>>>("parts")) else {
                 return Err(rejection(&ctx, compiled));
             };
-            let Bytes(places) = or_exit(&ctx, compiled.get("places"));
-            Ok(code::join(&bytecode, &places))
+            Ok(code::join(parts.iter().map(|part| &part.0[..])))
         })
     }
 

@@ -3,70 +3,130 @@
 //!
 //! Headers cross to JavaScript *packed*: as one string in which a NUL follows each name and each value.
 
-use std::cell::RefCell;
+use std::cell::Cell;
+use std::io::Read as _;
 
+use flate2::read::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
 use rquickjs::convert::{Coerced, List};
-use rquickjs::{Ctx, FromJs, Object, Result, Value};
+use rquickjs::{Ctx, FromJs, IntoJs, Object, Result, Value};
 
 use crate::bindings::outboxd::plugin::{context, http};
 use crate::contract::throw_http_error;
+use crate::keys;
 use crate::values::{self, Bytes, Pairs, Text};
 
-/// The part of a call between two checkpoints.
-struct Step {
-    key: String,
-    requests: u32,
-}
+/// The status, the packed headers, the body, and why the body can't be read.
+type Exchanged = List<(u16, String, Bytes, Option<String>)>;
 
 thread_local! {
-    static STEP: RefCell<Step> = const { RefCell::new(Step { key: String::new(), requests: 0 }) };
+    static OUTSTANDING: Cell<u32> = const { Cell::new(0) };
 }
 
 pub fn define(host: &Object<'_>) -> Result<()> {
     values::define(host, "exchange", exchange)?;
+    values::define(host, "startRequest", start)?;
+    values::define(host, "waitForRequest", wait)?;
+    values::define(host, "abortRequest", |id: u32| {
+        http::abort(id);
+        end_request();
+    })?;
+    values::define(host, "nextKey", |method: Text, url: Text, body: Bytes| keys::next(&method.0, &url.0, &body.0))?;
     values::define(host, "packHeaders", pack_headers)?;
     values::define(host, "unpackHeaders", |packed: Text| Pairs(unpack(&packed.0)))
 }
 
-/// Restarts the count, so that a retry sends the same keys in an instance that is reused.
-pub fn begin_call() {
-    STEP.with_borrow_mut(|step| step.requests = 0);
+/// Adds the default headers. A header that the handler sets replaces the default.
+fn request<'js>(
+    ctx: &Ctx<'js>,
+    method: Text,
+    url: Text,
+    headers: Value<'js>,
+    body: Value<'js>,
+    key: Option<Text>,
+) -> Result<http::Request> {
+    let mut headers = match headers.is_string() {
+        true => unpack(&Text::from_js(ctx, headers)?.0),
+        false => Pairs::from_js(ctx, headers)?.0,
+    };
+    let body = if body.is_string() { Text::from_js(ctx, body)?.0.into_bytes() } else { Bytes::from_js(ctx, body)?.0 };
+    let key = key.map_or_else(|| keys::next(&method.0, &url.0, &body), |key| key.0);
+    for (name, default) in [("idempotency-key", Some(key)), ("traceparent", context::traceparent())] {
+        let is_set = headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
+        headers.extend(default.filter(|value| !is_set && !value.is_empty()).map(|value| (name.into(), value)));
+    }
+    Ok(http::Request { method: method.0, url: url.0, headers, body, timeout_ms: None })
 }
 
-/// Sends one request with the default headers. A header that the handler sets replaces the default.
-fn exchange<'js>(
+/// Sends one request, and waits for its response.
+fn exchange<'js>(ctx: Ctx<'js>, method: Text, url: Text, headers: Value<'js>, body: Value<'js>) -> Result<Exchanged> {
+    let request = request(&ctx, method, url, headers, body, None)?;
+    http::send(&request).map(exchanged).map_err(|error| throw_http_error(&ctx, error))
+}
+
+/// Starts a request, and returns its ID.
+fn start<'js>(
     ctx: Ctx<'js>,
     method: Text,
     url: Text,
     headers: Value<'js>,
     body: Value<'js>,
     timeout_ms: Option<f64>,
-) -> Result<List<(u16, String, Bytes)>> {
-    let mut headers = match headers.is_string() {
-        true => unpack(&Text::from_js(&ctx, headers)?.0),
-        false => Pairs::from_js(&ctx, headers)?.0,
-    };
-    for (name, default) in [("idempotency-key", Some(next_key())), ("traceparent", context::traceparent())] {
-        let is_set = headers.iter().any(|(known, _)| known.eq_ignore_ascii_case(name));
-        headers.extend(default.filter(|value| !is_set && !value.is_empty()).map(|value| (name.into(), value)));
-    }
-    let body = if body.is_string() { Text::from_js(&ctx, body)?.0.into_bytes() } else { Bytes::from_js(&ctx, body)?.0 };
-    let request =
-        http::Request { method: method.0, url: url.0, headers, body, timeout_ms: timeout_ms.map(|ms| ms as u64) };
-    let response = http::send(&request).map_err(|error| throw_http_error(&ctx, error))?;
-    Ok(List((response.status, pack(&response.headers), Bytes(response.body))))
+    key: Option<Text>,
+) -> Result<u32> {
+    let request = request(&ctx, method, url, headers, body, key)?;
+    OUTSTANDING.set(OUTSTANDING.get() + 1);
+    Ok(http::start(&http::Request { timeout_ms: timeout_ms.map(|ms| ms as u64), ..request }))
 }
 
-/// KEY, KEY-2, KEY-3. Each step counts from 1, so it sends the same keys in an attempt that skips earlier steps.
-fn next_key() -> String {
-    let key = context::idempotency_key();
-    STEP.with_borrow_mut(|step| {
-        if step.key != key {
-            *step = Step { key: key.clone(), requests: 0 };
+/// Returns the ID of a request that has finished, and its response or the error that `exchange` would throw.
+fn wait(ctx: Ctx<'_>, timeout_ms: Option<f64>) -> Result<Option<List<(u32, Value<'_>)>>> {
+    let Some((id, sent)) = http::wait(timeout_ms.map(|ms| ms.ceil() as u64)) else { return Ok(None) };
+    end_request();
+    let result = match sent {
+        Ok(response) => exchanged(response).into_js(&ctx)?,
+        Err(error) => {
+            throw_http_error(&ctx, error);
+            ctx.catch()
         }
-        step.requests += 1;
-        if step.requests == 1 { key } else { format!("{key}-{}", step.requests) }
-    })
+    };
+    Ok(Some(List((id, result))))
+}
+
+fn end_request() {
+    OUTSTANDING.set(OUTSTANDING.get() - 1);
+    keys::set_overlapping(OUTSTANDING.get() > 0);
+}
+
+/// Decompresses the body. The headers then no longer name its encoding, or a library would decompress it again.
+fn exchanged(http::Response { status, mut headers, mut body }: http::Response) -> Exchanged {
+    let header = |wanted: &str| headers.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.trim());
+    let mut problem = header("outboxd-cut").map(|why| format!("the response is incomplete: {why}"));
+    let encoding = header("content-encoding").filter(|_| problem.is_none() && !body.is_empty());
+    match encoding.and_then(|encoding| decompressed(&encoding.to_ascii_lowercase(), &body)) {
+        Some(Ok(content)) => {
+            body = content;
+            headers.retain(|(name, _)| name != "content-encoding" && name != "content-length");
+        }
+        Some(Err(why)) => problem = Some(format!("the response cannot be decompressed: {why}")),
+        None => {}
+    }
+    List((status, pack(&headers), Bytes(body), problem))
+}
+
+/// Returns `None` if the encoding is not a compression, as with the character sets that some servers name there.
+fn decompressed(encoding: &str, body: &[u8]) -> Option<std::result::Result<Vec<u8>, String>> {
+    let mut content = Vec::new();
+    let read = match encoding {
+        "gzip" | "x-gzip" => MultiGzDecoder::new(body).read_to_end(&mut content),
+        // Some servers leave out the zlib header.
+        "deflate" if body[0] & 0x0f == 8 => ZlibDecoder::new(body).read_to_end(&mut content),
+        "deflate" => DeflateDecoder::new(body).read_to_end(&mut content),
+        _ if ["br", "zstd", "gzip", "deflate"].iter().any(|name| encoding.contains(name)) => {
+            return Some(Err(format!("its encoding is {encoding:?}, and only gzip and deflate are supported")));
+        }
+        _ => return None,
+    };
+    Some(read.map(|_| content).map_err(|error| error.to_string()))
 }
 
 /// Returns what `fetch` sends for an object of names and values. Returns `None` if one is invalid, repeated, or neither a string nor
@@ -89,7 +149,7 @@ fn pack_headers<'js>(ctx: Ctx<'js>, object: Object<'js>, default_type: Option<Te
         if !is_valid || headers.iter().any(|(known, _)| *known == name) {
             return Ok(None);
         }
-        // The host does not decompress responses.
+        // A library may ask for an encoding that the engine lacks.
         if name != "accept-encoding" {
             headers.push((name, value.into()));
         }

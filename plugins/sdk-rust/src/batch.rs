@@ -8,9 +8,9 @@ use crate::{Failure, Message, Outcomes, call};
 pub mod bindings {
     wit_bindgen::generate!({
         path: "../wit",
-        inline: "package outboxd:sdk; world batch { export outboxd:plugin/batch-handler@1.2.0; }",
+        inline: "package outboxd:sdk; world batch { export outboxd:plugin/batch-handler@1.3.0; }",
         world: "outboxd:sdk/batch",
-        with: { "outboxd:plugin/messages@1.2.0": crate::bindings::outboxd::plugin::messages },
+        with: { "outboxd:plugin/messages@1.3.0": crate::bindings::outboxd::plugin::messages },
         pub_export_macro: true,
         export_macro_name: "export_batch",
         default_bindings_module: "outboxd_plugin::batch::bindings",

@@ -24,6 +24,7 @@ pub mod batch;
 pub mod broker;
 mod call;
 pub mod http;
+mod jwt;
 #[cfg(all(feature = "lean-imports", target_family = "wasm"))]
 mod lean_imports;
 pub mod outbox;
@@ -46,6 +47,7 @@ pub use bindings::outboxd::plugin::secrets;
 pub use bindings::wasi::logging::logging;
 #[doc(hidden)]
 pub use call::run;
+pub use jwt::sign_jwt;
 pub use serde_json::{Value, json};
 
 /// The header that marks a binary payload and holds its content type.
@@ -176,6 +178,12 @@ pub fn saved<T: DeserializeOwned>() -> Result<Option<T>, Failure> {
 /// the manifest grants it to the request's host.
 pub fn secret(name: &str) -> String {
     format!("{{{{secret:{name}}}}}")
+}
+
+/// Returns a secret's value, for a body or a library that signs. The manifest and outboxd.toml must both list it in
+/// `read_secrets`. Otherwise the message is retried.
+pub fn read_secret(name: &str) -> Result<String, Failure> {
+    secrets::read(name).map_err(|why| retry(why, None))
 }
 
 /// Returns a UUID that depends only on the message's ID and `name`, so it is the same on every attempt. Pass it to an API as the

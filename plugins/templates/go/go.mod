@@ -4,4 +4,4 @@ go 1.25
 
 require outboxd v0.0.0
 
-replace outboxd => ./sdk
+replace outboxd => ./.outboxd/sdk

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route, Scaling};
-use outboxd_core::failure::{Contacts, Dependency, Fault, Past};
+use outboxd_core::failure::{CallDetails, Contacts, Dependency, Fault, Past};
 use outboxd_core::{BatchLimits, Blame, Claim, Health, Outcome, Reason, Target};
 use tokio::time::{Instant, sleep};
 
@@ -82,7 +82,7 @@ impl Handler for Version {
         self.attempt(claim, &Past::default(), call).await.0
     }
 
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, _: CallControl) -> (Handled, Contacts) {
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, _: CallControl) -> (Handled, CallDetails) {
         let (at, (kind, partner)) = (self.journal.now(), self.journal.message(claim.message.id));
         let kind = if kind == Kind::HangsWhenRetried && past.is_retry { Kind::Hangs } else { kind };
         let trouble = if partner == 0 { self.journal.plan.trouble.at(at) } else { Trouble::None };
@@ -95,7 +95,7 @@ impl Handler for Version {
         let (succeeded, retry_after) = (handled.outcome == Outcome::Success, handled.retry_after);
         let call = Call { at, attempt: claim.attempt.0, had_effects, succeeded, retry_after };
         self.journal.called(claim.message.id, call);
-        (Handled { digest: Some(self.digest.clone()), ..handled }, contacts)
+        (Handled { digest: Some(self.digest.clone()), ..handled }, CallDetails { contacts, log: None })
     }
 }
 

@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use outboxd_base::times::span;
 use outboxd_core::{HISTORY_ENTRIES_MAX, MessageId, binary};
-use outboxd_store::{HistoryEntry, MessageDetail, MessageSummary};
+use outboxd_store::{AttemptLog, HistoryEntry, MessageDetail, MessageSummary};
 
 use super::context::{csrf_field, url};
 use super::frame::{Page, ProblemPage};
@@ -34,6 +34,7 @@ pub async fn show(
     // Each refresh searches for related messages, so a page that can no longer change is left alone.
     let mut all = story.children.copies.iter().chain(&story.children.follow_ups).chain([summary]);
     let is_live = all.any(|message| message.state != "delivered");
+    let logs = admin.store.attempt_logs(id).await?;
     let waits = waits::of(&admin, id, message).await?;
     let body = html! {
         div.head {
@@ -48,7 +49,7 @@ pub async fn show(
         }
         div #live-related data-live[is_live] { (related::parents(&story)) (related::children(&story.children)) }
         h2 { "Attempts, newest first" }
-        div #live-attempts .panel data-live[is_live] { (attempts(message)) }
+        div #live-attempts .panel data-live[is_live] { (attempts(message, &logs)) }
         p.hint { "To save this message as a test case, run " code { "outboxd messages record " (summary.id) " --redact" } }
     };
     Ok(Page::new("Message", body).into_response())
@@ -148,12 +149,12 @@ fn content(story: &Story) -> Markup {
     }
 }
 
-fn attempts(message: &MessageDetail) -> Markup {
+fn attempts(message: &MessageDetail, logs: &[AttemptLog]) -> Markup {
     let history = &message.history;
     html! {
         ol.rows {
             @for index in (0..=history.len()).rev() {
-                @if let Some(entry) = history.get(index) { (attempt(entry, trace_id(message, entry))) }
+                @if let Some(entry) = history.get(index) { (attempt(entry, trace_id(message, entry), AttemptLog::of(entry, logs))) }
                 @if is_redriven_before(message, index) { li.redrive { "Redriven" } }
                 @if is_replayed_before(message, index) { li.redrive { "Replayed" } }
             }
@@ -163,7 +164,7 @@ fn attempts(message: &MessageDetail) -> Markup {
     }
 }
 
-fn attempt(entry: &HistoryEntry, trace: Option<&str>) -> Markup {
+fn attempt(entry: &HistoryEntry, trace: Option<&str>, log: Option<&str>) -> Markup {
     let response =
         entry.http_status.map(|status| format!("{status} {}", entry.response.as_deref().unwrap_or_default()));
     let version = entry.digest.as_deref().map(short_digest);
@@ -176,6 +177,7 @@ fn attempt(entry: &HistoryEntry, trace: Option<&str>) -> Markup {
                     (optional("request", entry.request.as_deref()))
                     (optional("response", if entry.unanswered { Some("none") } else { response.as_deref() }))
                     (optional("error", entry.error.as_deref()))
+                    @if let Some(log) = log { dt { "log" } dd { pre { (text(log, 4000)) } } }
                     (optional("plugin version", version.as_deref()))
                     (optional("trace", trace))
                 }

@@ -50,6 +50,14 @@ impl Write for Fnv1a {
     }
 }
 
+/// What the relay learns about a call beside its outcome, whose released type cannot grow.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CallDetails {
+    pub contacts: Contacts,
+    /// The handler's last log lines, redacted. Only a call that failed has them.
+    pub log: Option<String>,
+}
+
 /// The dependencies that one call has used.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contacts(Vec<Dependency>);

@@ -23,7 +23,7 @@ mod wait;
 
 pub use conclude::{Conclusion, Ended};
 pub use dead_letter::{dead_letter_event, is_dead_letter_event};
-pub use dependency::{Contacts, Dependency};
+pub use dependency::{CallDetails, Contacts, Dependency};
 pub use health::{Admission, Fault, Health};
 pub use outages::{Outage, Outages};
 pub use share::{Pick, RetryShare, retry_slots};

@@ -69,14 +69,14 @@ pub(crate) fn asks_for(message: &Message, settings: &[String], placeholder: &str
 }
 
 /// Returns whether the payload, the key or a header contains `text`.
-pub(crate) fn contains(message: &Message, text: &str) -> bool {
+fn contains(message: &Message, text: &str) -> bool {
     String::from_utf8_lossy(message.payload.as_bytes()).contains(text)
         || values(message).iter().any(|value| value.contains(text))
 }
 
 /// The values that a plugin may have put into a request: headers, the key, and every text and number of the payload.
 /// The topic is left out: it names a kind of message, and is likely to stand in a target's name.
-fn values(message: &Message) -> Vec<Cow<'_, str>> {
+pub(crate) fn values(message: &Message) -> Vec<Cow<'_, str>> {
     let mut found: Vec<Cow<'_, str>> = message.headers.iter().map(|(_, value)| value.into()).collect();
     found.extend(message.key.as_deref().map(Cow::from));
     let payload = message.payload.as_bytes();

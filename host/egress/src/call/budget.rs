@@ -1,6 +1,6 @@
 //! The per-call budget for requests, connections and bytes, and the call's access to secrets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -12,17 +12,18 @@ use outboxd_base::redact::Redactor;
 use outboxd_core::failure::Contacts;
 use outboxd_core::{Claim, Message, safe_text};
 use parking_lot::Mutex;
-use secrecy::SecretString;
+use secrecy::{ExposeSecret as _, SecretString};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::blame::{self, Culprit};
 use super::error::EgressError;
-use super::gateway::Gateway;
+use super::gateway::{Gateway, Transport};
 use super::last_response::LastResponse;
 use super::limits::Limits;
 use super::target_health::TargetStatus;
 use crate::guard::destination::Destination;
+use crate::http::placeholders::literal;
 
 /// The outgoing traffic of one call. All of the guest's ways to send share one policy and one budget, as do clones.
 #[derive(Clone)]
@@ -53,6 +54,10 @@ pub struct Shared {
     pub(crate) memory_max: u64,
     /// The addresses of the names that this call has looked up for TCP.
     pub(crate) looked_up: Mutex<BTreeMap<String, Vec<IpAddr>>>,
+    /// What the guest puts around a secret's name. `None` if it writes `{{secret:NAME}}`.
+    pub(crate) marker: Mutex<Option<String>>,
+    /// The secrets whose `{{secret:NAME}}` the host has passed to the guest, as in a response.
+    pub(crate) received_placeholders: Mutex<BTreeSet<String>>,
     pub(crate) refusal: Mutex<Option<String>>,
     pub(crate) culprit: Mutex<Option<Culprit>>,
     pub(crate) failure: Mutex<Option<String>>,
@@ -99,6 +104,8 @@ impl CallEgress {
             download_left: Arc::new(AtomicU64::new(limits.download)),
             memory_max: limits.memory,
             looked_up: Mutex::default(),
+            marker: Mutex::default(),
+            received_placeholders: Mutex::default(),
             refusal: Mutex::default(),
             culprit: Mutex::default(),
             failure: Mutex::default(),
@@ -143,6 +150,17 @@ impl CallEgress {
             ))
         };
         self.gateway.secrets.get(name).ok_or_else(missing)
+    }
+
+    /// Returns a secret that the guest may read. A test case gets its placeholder, so that its output can't contain it.
+    pub fn reveal(&self, name: &str) -> Result<String, EgressError> {
+        if let Transport::Script(_) = self.gateway.transport {
+            self.received_placeholders.lock().insert(name.into());
+            return Ok(literal(name));
+        }
+        let secret = self.secret(name)?;
+        self.redactor.watch_secret(&secret);
+        Ok(secret.expose_secret().into())
     }
 
     /// Returns whether the placeholder came from the message rather than the plugin.

@@ -1,9 +1,10 @@
-//! Signs the JSON Web Tokens with which a client proves its identity to a token endpoint.
+//! Signs JSON Web Tokens: those with which a client proves its identity to a token endpoint, and those of handlers.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use outboxd_core::safe_text;
 use rustls::SignatureScheme;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -54,12 +55,27 @@ impl JwtKey {
         claims["iat"] = now.into();
         claims["exp"] = (now + LIFETIME_S).into();
         let content = [&self.header, &claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
-        let signature = self.signer.sign(content.as_bytes()).ok().and_then(|signature| match self.signer.scheme() {
-            SignatureScheme::ECDSA_NISTP256_SHA256 => fixed_width(&signature, 32),
-            SignatureScheme::ECDSA_NISTP384_SHA384 => fixed_width(&signature, 48),
-            _ => Some(signature),
-        });
-        Ok(format!("{content}.{}", URL_SAFE_NO_PAD.encode(signature.ok_or("private_key cannot sign")?)))
+        let signature = signature(&*self.signer, content.as_bytes()).ok_or("private_key cannot sign")?;
+        Ok(format!("{content}.{}", URL_SAFE_NO_PAD.encode(signature)))
+    }
+}
+
+/// Signs `data` with a key in PEM format. `secret` names the key in errors.
+pub(crate) fn sign_with(secret: &str, pem: &str, algorithm: &str, data: &[u8]) -> Result<Vec<u8>, String> {
+    let known = ALGORITHMS.into_iter().zip(SCHEMES).find(|(name, _)| *name == algorithm);
+    let (_, scheme) = known.ok_or_else(|| {
+        format!("unknown algorithm {:?}: expected {} or HS256", safe_text(algorithm, 20), ALGORITHMS.join(", "))
+    })?;
+    let signer = pem::private_key(secret, pem)?.choose_scheme(&[scheme]);
+    signer.and_then(|signer| signature(&*signer, data)).ok_or_else(|| format!("{secret} is not a key for {algorithm}"))
+}
+
+fn signature(signer: &dyn Signer, data: &[u8]) -> Option<Vec<u8>> {
+    let signature = signer.sign(data).ok()?;
+    match signer.scheme() {
+        SignatureScheme::ECDSA_NISTP256_SHA256 => fixed_width(&signature, 32),
+        SignatureScheme::ECDSA_NISTP384_SHA384 => fixed_width(&signature, 48),
+        _ => Some(signature),
     }
 }
 

@@ -29,7 +29,7 @@ mod client;
 pub(crate) mod credential;
 pub(crate) mod fuzzing;
 pub(crate) mod google;
-mod jwt;
+pub(crate) mod jwt;
 mod oauth2;
 mod options;
 mod pem;

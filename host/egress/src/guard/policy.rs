@@ -149,32 +149,6 @@ pub(crate) fn strip(headers: HeaderMap) -> Result<HeaderMap, EgressError> {
     Ok(kept)
 }
 
-/// A segment of a string: one `{{secret:NAME}}`, or literal text.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Piece<'a> {
-    Text(&'a str),
-    Secret(&'a str),
-}
-
-/// Splits a string at its placeholders. Returns `None` if there are none.
-pub(crate) fn placeholders(text: &str) -> Option<Vec<Piece<'_>>> {
-    const OPEN: &str = "{{secret:";
-    if !text.contains(OPEN) {
-        return None;
-    }
-    let mut pieces = vec![];
-    let mut rest = text;
-    while let Some(at) = rest.find(OPEN) {
-        let name_on = &rest[at + OPEN.len()..];
-        let Some(end) = name_on.find("}}") else { break };
-        pieces.push(Piece::Text(&rest[..at]));
-        pieces.push(Piece::Secret(&name_on[..end]));
-        rest = &name_on[end + 2..];
-    }
-    pieces.push(Piece::Text(rest));
-    Some(pieces)
-}
-
 #[cfg(test)]
 mod tests {
     use http::HeaderValue;
@@ -270,16 +244,5 @@ mod tests {
         }
 
         assert!(matches!(strip(headers), Err(EgressError::HeadersTooLarge)));
-    }
-
-    #[test]
-    fn placeholders_are_found_between_text() {
-        let pieces = placeholders("Bearer {{secret:API_KEY}}; {{secret:B}}").unwrap();
-
-        assert_eq!(
-            pieces,
-            [Piece::Text("Bearer "), Piece::Secret("API_KEY"), Piece::Text("; "), Piece::Secret("B"), Piece::Text("")]
-        );
-        assert!(placeholders("plain {{ text").is_none());
     }
 }

@@ -24,7 +24,7 @@ impl CallEgress {
     /// incomplete is truncated, and the `outboxd-cut` header gives the reason.
     pub async fn send_buffered(
         &self,
-        ticket: Ticket,
+        mut ticket: Ticket,
         body: Bytes,
         total: Option<Duration>,
     ) -> Result<(u16, HeaderMap, Bytes), EgressError> {
@@ -32,6 +32,9 @@ impl CallEgress {
             let error = self.noted(EgressError::UploadSpent);
             ticket.end(&error);
             return Err(error);
+        }
+        if self.may_have_placeholders() {
+            ticket.mark_as_buffered();
         }
         let method = ticket.method().clone();
         let waits = Waits::new(Timeouts { total, ..Timeouts::default() }, self.deadline, self.ends);
@@ -50,6 +53,7 @@ impl CallEgress {
             bytes.truncate(CUT_BYTES_MAX);
             mark_cut(&mut head.headers, &error);
         }
+        self.note_received(&bytes);
         Ok((head.status.as_u16(), head.headers, bytes.freeze()))
     }
 }

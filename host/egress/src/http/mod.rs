@@ -17,6 +17,7 @@ pub(crate) mod endpoint;
 pub(crate) mod failure;
 pub(crate) mod idle;
 pub(crate) mod percent;
+pub(crate) mod placeholders;
 pub(crate) mod pool;
 pub(crate) mod progress;
 pub(crate) mod proxy;

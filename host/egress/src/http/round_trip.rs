@@ -23,7 +23,7 @@ use super::endpoint::ToEndpoint;
 use super::pool::Pool;
 use super::receipt::{is_receipt, mark_cut};
 use super::timeouts::Waits;
-use super::{aws, early_response, failure, resend, unfilled};
+use super::{aws, early_response, failure, resend};
 use crate::call::budget::CallEgress;
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
@@ -47,6 +47,10 @@ impl CallEgress {
         mut request: Request<RequestBody>,
         waits: Waits,
     ) -> Result<Response<IncomingBody>, EgressError> {
+        let may_be_customers_text = request.extensions().get::<ToEndpoint>().is_some() && self.marker.lock().is_none();
+        if self.may_have_placeholders() && !may_be_customers_text {
+            request = Box::pin(self.check_body(request)).await?;
+        }
         let pool = match &self.gateway.transport {
             Transport::Network(pool) => pool,
             Transport::Script(script) => return Box::pin(script.answer(request)).await,
@@ -59,14 +63,6 @@ impl CallEgress {
             return Box::pin(self.exchange(pool, connector, destination, request, waits)).await;
         }
         let chosen = request.extensions_mut().remove::<Chosen>();
-        if !self.gateway.policy.secrets.is_empty() {
-            if chosen.is_none() {
-                self.check_basic_header(request.headers())?;
-            }
-            if unfilled::is_form(request.headers()) {
-                request = Box::pin(self.check_form(request)).await?;
-            }
-        }
         if let Some(signer) = request.extensions_mut().remove::<AwsSigner>() {
             request = Box::pin(aws::signed(request, &signer)).await?;
         }
@@ -87,7 +83,7 @@ impl CallEgress {
     ) -> Result<Response<IncomingBody>, EgressError> {
         to_origin_form(&mut request, destination);
         announce_empty_body(&mut request);
-        // Without this header a target may compress its response (RFC 9110, 12.5.3), and the host never decompresses.
+        // Without this header a target may compress its response (RFC 9110, 12.5.3), and not every plugin decompresses.
         request.headers_mut().entry(ACCEPT_ENCODING).or_insert(HeaderValue::from_static("identity"));
         let is_resendable = resend::is_resendable(&request);
         // Rare paths are boxed, or each request would copy their state along with its own.

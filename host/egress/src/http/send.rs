@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use http::header::{AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT};
+use http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue, USER_AGENT};
 use http::{Method, Request, Response, StatusCode};
 use outboxd_core::failure::Dependency;
 use outboxd_core::{Contact, Target};
@@ -14,8 +14,10 @@ use tracing::debug;
 
 use super::body::{RequestBody, ResponseBody};
 use super::endpoint::ToEndpoint;
+use super::placeholders::{self, Piece};
 use super::receipt::is_receipt;
 use super::timeouts::Waits;
+use super::unfilled::{Buffered, Place};
 use super::url::Url;
 use crate::call::blame::Asked;
 use crate::call::budget::CallEgress;
@@ -26,7 +28,7 @@ use crate::call::last_response::Record;
 use crate::call::target_health::{Awaited, Signal};
 use crate::guard::credentials;
 use crate::guard::destination::Destination;
-use crate::guard::policy::{self, Piece};
+use crate::guard::policy;
 use crate::mock::http::WrittenUrl;
 
 /// A request that passed the guard and may be sent.
@@ -41,6 +43,10 @@ pub struct Ticket {
 impl Ticket {
     pub(crate) fn method(&self) -> &Method {
         self.request.method()
+    }
+
+    pub(super) fn mark_as_buffered(&mut self) {
+        self.request.extensions_mut().insert(Buffered);
     }
 
     /// Abandons the request.
@@ -105,7 +111,7 @@ impl CallEgress {
             let host = url.uri.host().filter(|_| url.secrets.is_empty());
             self.noted_about(error, Asked::Host(host.unwrap_or_default()))
         })?;
-        let admitted = self.try_admit_to(&destination, headers).map_err(|error| self.noted(error));
+        let admitted = self.try_admit_to(&destination, url.uri.path(), headers).map_err(|error| self.noted(error));
         let (headers, in_flight) = admitted?;
         let chosen =
             self.choose_credential(&destination, url.uri.path(), &headers).map_err(|error| self.noted(error))?;
@@ -135,6 +141,13 @@ impl CallEgress {
         url: Url,
         headers: HeaderMap,
     ) -> Result<(Destination, Request<()>, OwnedSemaphorePermit), EgressError> {
+        // No placeholder is filled in for a customer. `{{secret:NAME}}` may be part of the customer's own data.
+        if self.marker.lock().is_some() {
+            let mut values = headers.values().map(HeaderValue::as_bytes);
+            if values.any(|value| self.check_unfilled(value, Place::Encoded).is_err()) {
+                return Err(self.noted(EgressError::Denied("a secret is never sent to a customer endpoint".into())));
+            }
+        }
         let (destination, uri, headers) = self.address_endpoint(&method, &url, headers)?;
         let in_flight = self.start_request().map_err(|error| self.noted(error))?;
         let mut request = Request::new(());
@@ -157,45 +170,66 @@ impl CallEgress {
     fn try_admit_to(
         &self,
         destination: &Destination,
+        path: &str,
         headers: HeaderMap,
     ) -> Result<(HeaderMap, OwnedSemaphorePermit), EgressError> {
         let mut headers = policy::strip(headers)?;
         let in_flight = self.start_request()?;
-        for value in headers.values_mut().filter(|value| value.as_bytes().contains(&b'{')) {
-            if let Some(filled) = self.fill_in(value, destination)? {
-                *value = filled;
+        let may_have_placeholders = self.may_have_placeholders();
+        let is_replaced = |name: &HeaderName| {
+            name == AUTHORIZATION && credentials::choose(&self.gateway.policy.credentials, destination, path).is_some()
+        };
+        for (name, value) in
+            headers.iter_mut().filter(|(_, value)| may_have_placeholders || value.as_bytes().contains(&b'{'))
+        {
+            let text = String::from_utf8_lossy(value.as_bytes());
+            let is_basic = text.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("basic "));
+            let place = if is_basic { Place::BasicHeader } else { Place::Encoded };
+            match self.placeholders(&text) {
+                Some(_) if text.as_bytes() != value.as_bytes() => {
+                    return Err(EgressError::Denied("a header with a secret's placeholder must be valid UTF-8".into()));
+                }
+                Some(pieces) => {
+                    self.check_pieces(&pieces, place)?;
+                    *value = self.fill_in((name, &text), &pieces, destination)?;
+                }
+                None if is_replaced(name) => {}
+                None => self.check_unfilled(value.as_bytes(), place)?,
             }
         }
         Ok((headers, in_flight))
     }
 
-    /// The value with its secrets filled in. None if it has no placeholder.
-    fn fill_in(&self, value: &HeaderValue, destination: &Destination) -> Result<Option<HeaderValue>, EgressError> {
-        let written = String::from_utf8_lossy(value.as_bytes());
-        let Some(pieces) = policy::placeholders(&written) else { return Ok(None) };
-        if written.as_bytes() != value.as_bytes() {
-            return Err(EgressError::Denied("a header with a secret's placeholder must be valid UTF-8".into()));
-        }
+    /// Returns a header's value with its secrets filled in.
+    fn fill_in(
+        &self,
+        header: (&HeaderName, &str),
+        pieces: &[Piece<'_>],
+        destination: &Destination,
+    ) -> Result<HeaderValue, EgressError> {
         let mut filled = String::new();
         for piece in pieces {
             match piece {
                 Piece::Text(text) => filled.push_str(text),
                 Piece::Secret(name) => {
                     self.may_carry(name, destination)?;
+                    self.check_source(name, Some(header))?;
                     let secret = self.secret(name)?;
-                    if let Transport::Script(_) = self.gateway.transport {
-                        return Ok(None);
+                    match self.gateway.transport {
+                        Transport::Script(_) => filled.push_str(&placeholders::literal(name)),
+                        Transport::Network(_) => {
+                            self.redactor.watch_secret(&secret);
+                            filled.push_str(secret.expose_secret());
+                        }
                     }
-                    self.redactor.watch_secret(&secret);
-                    filled.push_str(secret.expose_secret());
                 }
             }
         }
         let mut filled = HeaderValue::from_bytes(filled.as_bytes()).map_err(|_| {
-            EgressError::Denied("a secret with line breaks or control characters fits in no header".into())
+            EgressError::Denied("a secret with line breaks or control characters cannot be sent in a header".into())
         })?;
         filled.set_sensitive(true);
-        Ok(Some(filled))
+        Ok(filled)
     }
 
     /// Sends an admitted request and waits for the response head.
@@ -226,7 +260,7 @@ impl CallEgress {
                 }
                 awaited.end(Signal::of(response.status(), response.headers(), SystemTime::now()));
                 end(listed, response.status());
-                debug!(%method, %destination, status, ms = started.elapsed().as_millis() as u64, "{method} {destination} answered {status}");
+                debug!(%method, %destination, status, ms = started.elapsed().as_millis() as u64, "{method} {destination} responded {status}");
             }
             Err(error) => {
                 // The guard refuses an address, and the message can only have named the host.
@@ -236,10 +270,13 @@ impl CallEgress {
                 awaited.end(Target::Unseen);
                 record.fail(error);
                 end(listed, error);
-                debug!(%method, %destination, "{method} {destination} brought no answer: {error}");
+                debug!(%method, %destination, "{method} {destination} got no response: {error}");
             }
         }
         let response = sent?;
+        if self.may_have_placeholders() {
+            response.headers().values().for_each(|value| self.note_received(value.as_bytes()));
+        }
         self.last_response.begin(&record, response.status().as_u16());
         if response.status().is_redirection() {
             record.keep_location(response.headers());

@@ -1,60 +1,150 @@
 //! Rejects a request with a secret's placeholder in a place where the host cannot fill it in.
 //!
-//! An SDK that encodes its key would send the placeholder itself, and the target's 401 would not say why.
+//! The target would get the placeholder itself. Its 401 would not say why, and some respond 200 and drop the event.
+
+use std::io::Read as _;
+use std::sync::LazyLock;
 
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+use flate2::read::{MultiGzDecoder, ZlibDecoder};
 use http::Request;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName};
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap};
+use memchr::memmem;
 
 use super::body::{RequestBody, full, whole};
-use super::percent;
-use crate::call::blame;
+use super::placeholders::{OPEN, Piece, literal, mentions};
 use crate::call::budget::CallEgress;
 use crate::call::error::EgressError;
-use crate::guard::policy::{Piece, placeholders};
+
+/// Only this much of a compressed body is searched. Bytes.
+const INFLATED_BYTES_MAX: u64 = 8 << 20;
+
+/// Where a placeholder was found.
+#[derive(Clone, Copy)]
+pub(crate) enum Place {
+    BasicHeader,
+    /// A URL or another header.
+    Encoded,
+    Form,
+    Body,
+    BrokerMessage,
+}
+
+/// Marks a request whose body is in memory already.
+#[derive(Clone)]
+pub(super) struct Buffered;
 
 impl CallEgress {
-    pub(crate) fn check_basic_header(&self, headers: &HeaderMap) -> Result<(), EgressError> {
-        let decoded = after(headers, AUTHORIZATION, "basic ").and_then(|text| STANDARD.decode(text.trim_ascii()).ok());
-        let Some(name) = decoded.and_then(|decoded| self.unfilled_secret(&decoded)) else { return Ok(()) };
-        Err(EgressError::Denied(format!(
-            "the placeholder of secret {name:?} cannot be filled in inside a Basic header; define a `basic` credential in [credentials] of outboxd.toml, and grant it in [grants.credentials] of {}",
-            self.gateway.policy.manifest
-        )))
+    /// Fails if `text` contains a placeholder: as it is, percent-encoded or in base64.
+    pub(crate) fn check_unfilled(&self, text: &[u8], place: Place) -> Result<(), EgressError> {
+        let Some(name) = self.unfilled_secret(text) else { return Ok(()) };
+        let manifest = &self.gateway.policy.manifest;
+        let credential = |kind| {
+            format!(
+                "define {kind} credential in [credentials] of outboxd.toml, and grant it in [grants.credentials] of {manifest}"
+            )
+        };
+        let read = format!(
+            "use readSecret (read_secret in Python and Rust), and add {name:?} to [grants] read_secrets of {manifest} and to [sandbox] read_secrets of outboxd.toml"
+        );
+        let (place, fix) = match place {
+            Place::BasicHeader => ("inside a Basic header", credential("a `basic`")),
+            Place::Form => {
+                ("inside a form body", format!("for a token request, {}; otherwise {read}", credential("an `oauth2`")))
+            }
+            Place::Encoded => ("once it is encoded", read),
+            Place::Body => ("inside a body", read),
+            Place::BrokerMessage => ("inside a broker message", read),
+        };
+        Err(EgressError::Denied(format!("the placeholder of secret {name:?} cannot be filled in {place}; {fix}")))
     }
 
-    /// Buffers the body, so that nothing is sent if the check fails.
-    pub(crate) async fn check_form(&self, request: Request<RequestBody>) -> Result<Request<RequestBody>, EgressError> {
+    /// Checks what is left of a URL or a header beside the placeholders that will be filled in.
+    pub(super) fn check_pieces(&self, pieces: &[Piece<'_>], place: Place) -> Result<(), EgressError> {
+        pieces.iter().try_for_each(|piece| match piece {
+            Piece::Text(text) => self.check_unfilled(text.as_bytes(), place),
+            Piece::Secret(_) => Ok(()),
+        })
+    }
+
+    /// Buffers a streamed form or JSON body, so that nothing is sent if the check fails. Other streams pass unchecked.
+    pub(super) async fn check_body(&self, request: Request<RequestBody>) -> Result<Request<RequestBody>, EgressError> {
+        let content_type = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let content_type = content_type.unwrap_or_default().to_ascii_lowercase();
+        let is_form = content_type.starts_with("application/x-www-form-urlencoded");
+        if !is_form && !content_type.starts_with("application/json") && request.extensions().get::<Buffered>().is_none()
+        {
+            return Ok(request);
+        }
         let (head, body) = request.into_parts();
         let body = whole(body).await?;
-        let Some(name) = self.unfilled_secret(&body) else { return Ok(Request::from_parts(head, full(body))) };
-        Err(EgressError::Denied(format!(
-            "the placeholder of secret {name:?} cannot be filled in inside a form body; for a token request, define an `oauth2` credential in [credentials] of outboxd.toml, and grant it in [grants.credentials] of {}",
-            self.gateway.policy.manifest
-        )))
+        let inflated = inflated(&head.headers, &body);
+        self.check_unfilled(inflated.as_deref().unwrap_or(&body), if is_form { Place::Form } else { Place::Body })?;
+        Ok(Request::from_parts(head, full(body)))
     }
 
-    /// Returns the first granted secret whose placeholder is in the text. One that the message contains is just data.
-    fn unfilled_secret(&self, encoded: &[u8]) -> Option<String> {
-        let decoded = percent::decoded(&String::from_utf8_lossy(encoded));
-        let text = String::from_utf8_lossy(&decoded);
-        let is_data = |name: &str| {
-            let placeholder = format!("{{{{secret:{name}}}}}");
-            self.messages().any(|message| blame::contains(message, &placeholder))
-        };
-        let pieces = placeholders(&text)?;
+    /// Returns whether the call may have a placeholder at all.
+    pub(super) fn may_have_placeholders(&self) -> bool {
+        self.marker.lock().as_ref().map_or(!self.gateway.policy.secrets.is_empty(), |marker| !marker.is_empty())
+    }
+
+    /// Returns the first secret whose placeholder is in the text.
+    fn unfilled_secret(&self, text: &[u8]) -> Option<String> {
+        static OPEN_IN_BASE64: LazyLock<Vec<String>> = LazyLock::new(|| in_base64(OPEN));
+        if !self.may_have_placeholders() {
+            return None;
+        }
+        let contains = |form: &String| memmem::find(text, form.as_bytes()).is_some();
+        let is_in_text = |wanted: &str| mentions(text, wanted) || in_base64(wanted).iter().any(contains);
         let mut granted = self.gateway.policy.secrets.keys();
-        granted.find(|name| pieces.contains(&Piece::Secret(name)) && !is_data(name)).cloned()
+        if let Some(marker) = self.marker.lock().as_deref() {
+            let name =
+                || granted.find(|name| is_in_text(&format!("{marker}{name}{marker}"))).map_or("NAME", String::as_str);
+            return is_in_text(marker).then(name).map(str::to_owned);
+        }
+        if !mentions(text, OPEN) && !OPEN_IN_BASE64.iter().any(contains) {
+            return None;
+        }
+        // What the message contains is just data, also if it takes several of its fields to spell it.
+        let is_forwarded = |name: &str| {
+            let forms = in_base64(&literal(name));
+            self.is_data(name)
+                || self.any_message_value(|value| value.contains("{{") || forms.iter().any(|form| value.contains(form)))
+        };
+        granted.find(|name| is_in_text(&literal(name)) && !is_forwarded(name)).cloned()
     }
 }
 
-pub(crate) fn is_form(headers: &HeaderMap) -> bool {
-    after(headers, CONTENT_TYPE, "application/x-www-form-urlencoded").is_some()
+/// Returns what `text` becomes inside longer base64, for each offset and alphabet.
+fn in_base64(text: &str) -> Vec<String> {
+    let groups = (0..3).map(|skipped| &text.as_bytes()[skipped..]).map(|rest| &rest[..rest.len() / 3 * 3]);
+    let mut forms: Vec<String> = groups.flat_map(|groups| [STANDARD.encode(groups), URL_SAFE.encode(groups)]).collect();
+    forms.dedup();
+    forms
 }
 
-/// The rest of a header that starts with `prefix` in any case.
-fn after<'a>(headers: &'a HeaderMap, name: HeaderName, prefix: &str) -> Option<&'a [u8]> {
-    let (start, rest) = headers.get(name)?.as_bytes().split_at_checked(prefix.len())?;
-    start.eq_ignore_ascii_case(prefix.as_bytes()).then_some(rest)
+/// Returns the start of a compressed body's content.
+fn inflated(headers: &HeaderMap, body: &[u8]) -> Option<Vec<u8>> {
+    let mut content = Vec::new();
+    let read = match headers.get(CONTENT_ENCODING)?.as_bytes() {
+        b"gzip" => MultiGzDecoder::new(body).take(INFLATED_BYTES_MAX).read_to_end(&mut content),
+        b"deflate" => ZlibDecoder::new(body).take(INFLATED_BYTES_MAX).read_to_end(&mut content),
+        _ => return None,
+    };
+    read.ok().map(|_| content)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_found_at_any_offset_of_base64() {
+        for before in ["", "a", "ab", "abc"] {
+            let encoded = STANDARD.encode(format!("{before}{{{{secret:KEY}}}}!"));
+
+            assert!(in_base64("{{secret:KEY}}").iter().any(|form| encoded.contains(form)), "{before}");
+        }
+    }
 }

@@ -5,12 +5,13 @@ use outboxd_core::safe_text;
 use secrecy::{ExposeSecret, SecretString};
 
 use super::percent;
+use super::placeholders::{self, Piece};
+use super::unfilled;
 use crate::call::blame::Asked;
 use crate::call::budget::CallEgress;
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
 use crate::guard::destination::{Destination, HostPattern, is_odd};
-use crate::guard::policy::{Piece, placeholders};
 
 /// The URL that a request goes to.
 pub struct Url {
@@ -38,9 +39,8 @@ pub(crate) fn parse(text: &str) -> Option<Uri> {
 impl CallEgress {
     /// Reads a URL and fills in its secrets.
     pub fn url(&self, written: &str) -> Result<Url, EgressError> {
-        self.redactor.watch_url(written);
-        if let Some(pieces) = placeholders(written) {
-            return self.fill_in_url(written, &pieces).map_err(|error| self.noted(error));
+        if let Some(url) = self.url_with_secrets(written).map_err(|error| self.noted(error))? {
+            return Ok(url);
         }
         let uri = parse(written).ok_or_else(|| {
             let error = EgressError::Denied(format!("{:?} is no URL", safe_text(written, 200)));
@@ -52,11 +52,21 @@ impl CallEgress {
     /// The same for a URL that `wasi:http` has read already.
     pub fn read_url(&self, uri: Uri) -> Result<Url, EgressError> {
         let written = uri.to_string();
-        if placeholders(&written).is_some() {
-            return self.url(&written);
-        }
+        let filled = self.url_with_secrets(&written).map_err(|error| self.noted(error))?;
+        Ok(filled.unwrap_or(Url { written, uri, secrets: vec![] }))
+    }
+
+    /// Returns `None` if the URL has no placeholder.
+    fn url_with_secrets(&self, text: &str) -> Result<Option<Url>, EgressError> {
+        let text = self.unescaped(text);
+        let Some(pieces) = self.placeholders(&text) else {
+            self.redactor.watch_url(&text);
+            return self.check_unfilled(text.as_bytes(), unfilled::Place::Encoded).map(|()| None);
+        };
+        let written = placeholders::written(&pieces);
         self.redactor.watch_url(&written);
-        Ok(Url { written, uri, secrets: vec![] })
+        self.check_pieces(&pieces, unfilled::Place::Encoded)?;
+        self.fill_in_url(&written, &pieces).map(Some)
     }
 
     fn fill_in_url(&self, written: &str, pieces: &[Piece<'_>]) -> Result<Url, EgressError> {
@@ -86,9 +96,7 @@ impl CallEgress {
 
     /// The text that replaces a placeholder.
     fn secret_in_url(&self, name: &str, place: Place) -> Result<SecretString, EgressError> {
-        if self.message_asks_for(&format!("{{{{secret:{name}}}}}")) {
-            return Err(EgressError::Denied("a message may not ask for a secret".into()));
-        }
+        self.check_source(name, None)?;
         let secret = self.secret(name)?;
         if let Transport::Script(_) = self.gateway.transport {
             // The script is shown the placeholder.

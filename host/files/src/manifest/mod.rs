@@ -7,6 +7,7 @@ mod endpoint_options;
 mod endpoints;
 mod grants;
 mod order;
+mod read_secrets;
 mod rollout;
 mod schedules;
 mod topics;
@@ -21,6 +22,7 @@ pub use self::credentials::credential_allowlist;
 pub use self::dead_letter::dead_letter_topic;
 pub use self::endpoint_options::endpoint_options;
 pub use self::grants::{Ceiling, Grants, destinations, networks, peers};
+pub use self::read_secrets::read_secrets;
 pub use self::rollout::Rollout;
 use crate::embedded::builtin;
 use crate::limits::{Limits, MEMORY_BYTES_MAX};
@@ -135,7 +137,11 @@ impl Manifest {
             Some("minimal") => Profile::Minimal,
             _ => Profile::Std,
         };
-        let grants = grants::grants(&reader.section("grants"), ceiling);
+        let mut grants = grants::grants(&reader.section("grants"), ceiling);
+        // A plugin that may read a secret can also sign with it.
+        for name in read_secrets::read(reader) {
+            grants.secrets.entry(name).or_default();
+        }
         if profile == Profile::Minimal && !grants.tcp.is_empty() {
             reader.section("grants").error("tcp", "the profile \"minimal\" has no sockets; leave `profile` out");
         }

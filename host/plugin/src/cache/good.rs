@@ -17,6 +17,8 @@ const HEAD: usize = 16;
 const ABSENT: u64 = u64::MAX;
 /// Precedes the name of a source file, which is followed by a zero byte and the text. No component starts like this.
 const SOURCE: &[u8] = b"\0src";
+/// Precedes the imports of a source file, which are JSON and so end at the zero byte of [`SOURCE`].
+const IMPORTS: &[u8] = b"\0imp";
 
 impl Cache {
     /// Saves a validated plugin as the last good version.
@@ -109,7 +111,9 @@ fn head(content: &Content) -> [u8; HEAD] {
 
 /// Returns what tells a source file from a component.
 fn label(content: &Content) -> Vec<u8> {
-    content.source_file.as_ref().map(|file| [SOURCE, file.as_bytes(), &[0]].concat()).unwrap_or_default()
+    let Some(file) = &content.source_file else { return vec![] };
+    let imports = if content.code.is_empty() { &[] } else { IMPORTS };
+    [imports, &content.code, SOURCE, file.as_bytes(), &[0]].concat()
 }
 
 /// Parses a saved plugin. Don't trust the result until its HMAC is verified.
@@ -124,10 +128,14 @@ fn parse(mut kept: Bytes) -> Option<Content> {
         Some(Some(String::from_utf8(kept.split_to(length).into()).ok()?))
     };
     let (manifest, signature) = (text(&head[..8])?, text(&head[8..])?);
+    let imports = match kept.strip_prefix(IMPORTS) {
+        Some(rest) => kept.split_to(IMPORTS.len() + rest.iter().position(|byte| *byte == 0)?).split_off(IMPORTS.len()),
+        None => Bytes::new(),
+    };
     let Some(labeled) = kept.strip_prefix(SOURCE) else { return Some(Content::new(kept, manifest).signed(signature)) };
     let end = labeled.iter().position(|byte| *byte == 0)?;
     let (file, text) = (str::from_utf8(&labeled[..end]).ok()?, kept.slice_ref(&labeled[end + 1..]));
-    Some(Content::of_source(file, text, manifest).signed(signature))
+    Some(Content::of_source(file, text, manifest).with_imports(imports).signed(signature))
 }
 
 #[cfg(test)]

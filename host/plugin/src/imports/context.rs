@@ -79,6 +79,7 @@ impl Host for CallState {
         self.call.reject_in_batch("read a checkpoint")?;
         let saved = self.call.context.checkpoint.saved().await?;
         self.call.sent_keys().step = self.call.context.checkpoint.step();
+        saved.iter().for_each(|checkpoint| self.call.egress.note_received(checkpoint));
         Ok(saved)
     }
 }

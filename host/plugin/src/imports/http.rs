@@ -1,20 +1,67 @@
-//! The interface `http`: one request with a buffered body and response.
+//! The interface `http`: requests with a buffered body and response.
 
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use outboxd_core::safe_text;
 use outboxd_egress::{Asked, CallEgress, EgressError};
 
 use crate::runtime::bindings::outboxd::plugin::http as wit;
 use crate::runtime::call_state::CallState;
 
+/// The memory that even an empty header takes.
+const HEADER_BYTES_MIN: usize = size_of::<(String, String)>();
+
+type Sent = Result<wit::Response, wit::HttpError>;
+
 impl wit::Host for CallState {
-    async fn send(&mut self, request: wit::Request) -> wasmtime::Result<Result<wit::Response, wit::HttpError>> {
+    async fn send(&mut self, request: wit::Request) -> wasmtime::Result<Sent> {
+        if self.call.requests.is_empty() {
+            self.note_key(&request);
+            let egress = self.call.egress.clone();
+            return Ok(self.host_call.run(|| send(egress, request)).await.map_err(|error| to_wit(&error)));
+        }
+        // It takes its turn behind the requests that were started earlier.
+        let id = self.start(request)?;
+        let finished = self.wait_for(Some(id), None).await;
+        finished.map(|(_, sent)| sent).ok_or_else(|| wasmtime::format_err!("a request was lost, please report it"))
+    }
+
+    fn start(&mut self, request: wit::Request) -> wasmtime::Result<u32> {
+        self.note_key(&request);
+        let headers: usize =
+            request.headers.iter().map(|(name, value)| name.len() + value.len() + HEADER_BYTES_MIN).sum();
+        let (bytes, egress) =
+            (request.method.len() + request.url.len() + headers + request.body.len(), self.call.egress.clone());
+        self.call.requests.start(bytes, send(egress, request).boxed(), &self.call.egress)
+    }
+
+    async fn wait(&mut self, timeout_ms: Option<u64>) -> wasmtime::Result<Option<(u32, Sent)>> {
+        Ok(self.wait_for(None, timeout_ms.map(Duration::from_millis)).await)
+    }
+
+    fn abort(&mut self, id: u32) -> wasmtime::Result<()> {
+        if self.call.requests.abort(id) {
+            self.call.egress.note(&EgressError::Timeout);
+        }
+        Ok(())
+    }
+}
+
+impl CallState {
+    fn note_key(&mut self, request: &wit::Request) {
         let headers = request.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
-        self.call.sent_keys().note(&request.method, &request.url, headers);
-        let egress = self.call.egress.clone();
-        let response = self.host_call.run(|| send(egress, request)).await;
-        Ok(response.map_err(|error| to_wit(&error)))
+        let url = self.call.egress.shown_url(&request.url);
+        self.call.sent_keys().note(&request.method, &url, headers);
+    }
+
+    /// Waits for the request `id`, or for any.
+    async fn wait_for(&mut self, id: Option<u32>, timeout: Option<Duration>) -> Option<(u32, Sent)> {
+        let mut requests = self.call.requests.take();
+        let work = move || async move { (requests.next(id, timeout).await, requests) };
+        let (finished, requests) = self.host_call.run(work).await;
+        self.call.requests = requests;
+        finished.map(|(id, sent)| (id, sent.map_err(|error| to_wit(&error))))
     }
 }
 
@@ -25,8 +72,9 @@ async fn send(egress: CallEgress, request: wit::Request) -> Result<wit::Response
         return Err(refused(EgressError::UrlTooLong));
     }
     let url = egress.url(&request.url)?;
-    let method = http::Method::from_bytes(request.method.as_bytes())
-        .map_err(|_| malformed(format!("{:?} is no method", safe_text(&request.method, 40)), &request.method))?;
+    let method = http::Method::from_bytes(request.method.as_bytes()).map_err(|_| {
+        malformed(format!("{:?} is not a valid method", safe_text(&request.method, 40)), &request.method)
+    })?;
     if request.headers.len() > 1000 {
         return Err(refused(EgressError::HeadersTooLarge));
     }
@@ -35,7 +83,7 @@ async fn send(egress: CallEgress, request: wit::Request) -> Result<wit::Response
     for (name, value) in &request.headers {
         let shown = || safe_text(name, 80);
         let name = http::HeaderName::from_bytes(name.as_bytes())
-            .map_err(|_| malformed(format!("{:?} is no header name", shown()), name))?;
+            .map_err(|_| malformed(format!("{:?} is not a valid header name", shown()), name))?;
         let value = http::HeaderValue::from_bytes(value.as_bytes()).map_err(|_| {
             malformed(format!("the value of header {:?} has line breaks or control characters", shown()), value)
         })?;

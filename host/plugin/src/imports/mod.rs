@@ -13,6 +13,7 @@ mod http;
 pub(crate) mod linker;
 mod logging;
 pub(crate) mod outbox;
+pub(crate) mod requests;
 pub(crate) mod secrets;
 pub(crate) mod sockets;
 pub(crate) mod wasi_http;

@@ -1,10 +1,10 @@
-//! The interface `secrets`: signatures with keys that never enter the guest.
+//! The interface `secrets`: signatures with keys that never enter the guest, and the secrets that it may read.
 
 use std::sync::Arc;
 
 use outboxd_core::safe_text;
 use outboxd_egress::EgressError;
-use outboxd_egress::secrets::{Secrets, WrongKind, ed25519, hmac_sha256, webhook_hmac_sha256};
+use outboxd_egress::secrets::{Secrets, WrongKind, ed25519, hmac_sha256, sign_token, webhook_hmac_sha256};
 use secrecy::SecretString;
 
 use crate::runtime::bindings::outboxd::plugin::secrets::{Host, SignError};
@@ -17,6 +17,7 @@ const SIGNATURES_MAX: u32 = 64;
 #[derive(Clone)]
 pub(crate) struct GrantedSecrets {
     pub(crate) names: Arc<[String]>,
+    pub(crate) readable: Arc<[String]>,
     pub(crate) all: Secrets,
 }
 
@@ -35,34 +36,70 @@ impl Signing {
 impl Host for CallState {
     fn hmac_sha256(&mut self, secret: String, data: Vec<u8>) -> wasmtime::Result<Result<Vec<u8>, SignError>> {
         match secret.strip_prefix("whsec_").filter(|_| !self.call.signing.granted.names.contains(&secret)) {
-            Some(name) => self.sign(name, &data, webhook_hmac_sha256),
-            None => self.sign(&secret, &data, hmac_sha256),
+            Some(name) => self.sign_bytes(name, &data, webhook_hmac_sha256),
+            None => self.sign_bytes(&secret, &data, hmac_sha256),
         }
     }
 
     fn ed25519(&mut self, secret: String, data: Vec<u8>) -> wasmtime::Result<Result<Vec<u8>, SignError>> {
-        self.sign(&secret, &data, ed25519)
+        self.sign_bytes(&secret, &data, ed25519)
+    }
+
+    fn sign(&mut self, name: String, algorithm: String, data: Vec<u8>) -> wasmtime::Result<Result<Vec<u8>, String>> {
+        let signed = |secret| sign_token(&name, &secret, &algorithm, &data);
+        Ok(self.signing_key(&name)?.and_then(signed).map_err(|why| self.denied(why)))
+    }
+
+    fn read(&mut self, name: String) -> wasmtime::Result<Result<String, String>> {
+        if !self.call.signing.granted.readable.contains(&name) {
+            return Ok(Err(self.denied(format!(
+                "reading the secret {:?} is not granted; to allow it, add it to [grants] read_secrets of the manifest and to [sandbox] read_secrets of outboxd.toml",
+                safe_text(&name, 64)
+            ))));
+        }
+        let egress = &self.call.egress;
+        Ok(egress.reveal(&name).inspect_err(|error| egress.note(error)).map_err(|error| error.to_string()))
+    }
+
+    fn set_marker(&mut self, marker: String) -> wasmtime::Result<()> {
+        let is_valid = (16..=64).contains(&marker.len()) && marker.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        wasmtime::ensure!(is_valid || marker.is_empty(), "a marker must have 16 to 64 ASCII letters and digits");
+        self.call.egress.set_marker(marker);
+        Ok(())
     }
 }
 
 impl CallState {
-    fn sign<const N: usize>(
+    fn sign_bytes<const N: usize>(
         &mut self,
         name: &str,
         data: &[u8],
         sign: fn(&SecretString, &[u8]) -> Result<[u8; N], WrongKind>,
     ) -> wasmtime::Result<Result<Vec<u8>, SignError>> {
+        Ok(match self.signing_key(name)? {
+            Ok(secret) => sign(&secret, data).map(Vec::from).map_err(|WrongKind| SignError::WrongKind),
+            Err(why) => {
+                self.denied(why);
+                Err(SignError::Unavailable)
+            }
+        })
+    }
+
+    /// Charges a signature to the call, and returns the secret if it is granted.
+    fn signing_key(&mut self, name: &str) -> wasmtime::Result<Result<SecretString, String>> {
         let signing = &mut self.call.signing;
         signing.signatures_left = match signing.signatures_left.checked_sub(1) {
             Some(left) => left,
             None => wasmtime::bail!("more than {SIGNATURES_MAX} signatures in one call"),
         };
-        let granted = signing.granted.names.iter().any(|granted| granted == name);
-        let Some(secret) = signing.granted.all.get(name).filter(|_| granted) else {
-            let why = format!("secret {:?} is not granted, or there is none of that name", safe_text(name, 64));
-            self.call.egress.note(&EgressError::Denied(why));
-            return Ok(Err(SignError::Unavailable));
-        };
-        Ok(sign(&secret, data).map(|signature| signature.to_vec()).map_err(|WrongKind| SignError::WrongKind))
+        let is_granted = signing.granted.names.iter().any(|granted| granted == name);
+        let missing = || format!("secret {:?} is not granted, or there is none of that name", safe_text(name, 64));
+        Ok(signing.granted.all.get(name).filter(|_| is_granted).ok_or_else(missing))
+    }
+
+    /// Records a refusal, which then explains the attempt's failure.
+    fn denied(&self, why: String) -> String {
+        self.call.egress.note(&EgressError::Denied(why.clone()));
+        why
     }
 }

@@ -64,6 +64,8 @@ struct History {
 pub(crate) enum NextScan {
     /// A file was changing, has just disappeared, or is still being validated.
     Soon,
+    /// A plugin imports a file in a subfolder, which has no events.
+    Poll,
     Regular,
 }
 
@@ -134,7 +136,11 @@ impl Loader {
         (history.missing_files, history.unused) = (missing, scan.unused.clone());
         scan.ignored.difference(&history.ignored).take(SKIPPED_LINES_MAX).for_each(|file| log_ignored(file));
         history.ignored.clone_from(&scan.ignored);
-        let mut next = if scan.unstable { NextScan::Soon } else { NextScan::Regular };
+        let mut next = match scan.found.values().any(|found| found.stamps.has_imports_in_subfolders()) {
+            _ if scan.unstable => NextScan::Soon,
+            true => NextScan::Poll,
+            false => NextScan::Regular,
+        };
         self.publish_subscriptions(history, &scan, &mut next);
         let gone = self.gone(history, &before, &scan, &mut next);
         self.forget(history, &scan);

@@ -12,7 +12,7 @@ use super::pending::Validated;
 use super::{built_in, overrides};
 use crate::cache::Cache;
 use crate::compile::{Content, check_kind};
-use crate::manifest::{Manifest, Profile, dead_letter_topic, endpoint_options};
+use crate::manifest::{Manifest, Profile, dead_letter_topic, endpoint_options, read_secrets};
 use crate::runtime::{GuestCode, Sandbox, script};
 use crate::serving::Version;
 use crate::test_cases::read_goldens;
@@ -143,13 +143,22 @@ async fn instantiate(
     let component = compiled.await.map_err(|error| format!("the compiler failed, please report it: {error}"))??;
     let mut script = content.code.clone();
     if let Some(file) = &content.source_file {
-        script = script::compile(sandbox, component.clone(), file, content.component.clone(), None).await?.into();
+        script = script::compile(sandbox, component.clone(), file, content.component.clone(), None, &content.code)
+            .await?
+            .into();
         // The profile restricts a component's imports, and those of the engine are not the plugin's choice.
         manifest.profile = Profile::Std;
     }
     let text = content.manifest.as_deref().unwrap_or_default();
     let mut code = GuestCode::link(sandbox, component, &script, name, &content.digest, &manifest)?;
     code.setup.gateway = code.setup.gateway.with_endpoints(endpoint_options(text));
+    code.setup.secrets.readable = read_secrets(text).into();
+    if let Some(secret) = code.setup.secrets.readable.iter().find(|secret| !sandbox.secrets.readable().contains(secret))
+    {
+        return Err(format!(
+            "{name}.toml: reading the secret {secret:?} is not allowed; to allow it, add it to [sandbox] read_secrets of outboxd.toml and restart the relay"
+        ));
+    }
     let code = Arc::new(code);
     code.test_start(sandbox).await?;
     let mut version = Version::new(name, manifest, dead_letter_topic(text), code);

@@ -77,7 +77,7 @@ impl Loader {
             let wait = match next {
                 NextScan::Soon => SOON,
                 NextScan::Regular if watched.sees_all_changes() => PERIOD,
-                NextScan::Regular => PERIOD_WITHOUT_EVENTS,
+                NextScan::Regular | NextScan::Poll => PERIOD_WITHOUT_EVENTS,
             };
             tokio::select! {
                 () = shutdown.cancelled() => return,

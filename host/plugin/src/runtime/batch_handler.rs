@@ -6,6 +6,7 @@ use wasmtime::component::{Component, ComponentExportIndex};
 use super::shared::Sandbox;
 use crate::manifest::Manifest;
 
+/// It also matches later versions of the contract.
 const INTERFACE: &str = "outboxd:plugin/batch-handler@1.2.0";
 pub(super) const NO_BATCH_HANDLER: &str =
     "its manifest has [batch], but it has no batch handler; add one (see docs/guides/batches.md), or remove [batch]";

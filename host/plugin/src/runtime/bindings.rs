@@ -7,6 +7,7 @@ wasmtime::component::bindgen!({
         "outboxd:plugin/brokers.send": async | trappable,
         "outboxd:plugin/brokers.send-all": async | trappable,
         "outboxd:plugin/http.send": async | trappable,
+        "outboxd:plugin/http.wait": async | trappable,
         "outboxd:plugin/context.save": async | trappable,
         "outboxd:plugin/context.saved": async | trappable,
         default: trappable,

@@ -36,6 +36,8 @@ pub(crate) struct Report {
     pub(crate) http_status: Option<u16>,
     pub(crate) response_excerpt: Option<String>,
     pub(crate) clues: Option<Box<outboxd_core::Clues>>,
+    /// The last lines that a call has logged, unless it succeeded.
+    pub(crate) log: Option<String>,
     pub(crate) pause_key: Option<Duration>,
     pub(crate) target: Target,
     pub(crate) contacts: Contacts,
@@ -269,6 +271,8 @@ pub(super) fn report(
         published: if verdict.outcome == Outcome::Success { drafts } else { Vec::new() },
         saved: checkpoint.last.map(|checkpoint| checkpoint.bytes),
         clues: call.egress.clues(&verdict.outcome),
+        // A batch call has the outcome of each message too.
+        log: (verdict.outcome != Outcome::Success || call.batch.is_some()).then(|| state.output.last_lines()).flatten(),
         verdict,
         unredacted,
         http_status,

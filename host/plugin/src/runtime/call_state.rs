@@ -15,6 +15,7 @@ use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 use wasmtime_wasi_config::WasiConfigVariables;
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
+use super::bindings::outboxd::plugin::http::Response;
 use super::buffers::{BUFFERED_BYTES_MAX, buffered_bytes};
 use super::cpu::CpuMeter;
 use super::host_call::HostCall;
@@ -25,6 +26,7 @@ use crate::imports::clocks::{CoarseMonotonicClock, CoarseWallClock};
 use crate::imports::context::Context;
 use crate::imports::current_call::CurrentCall;
 use crate::imports::outbox::{FollowUps, PublishGrant};
+use crate::imports::requests::Requests;
 use crate::imports::secrets::{GrantedSecrets, Signing};
 use crate::imports::wasi_http::EgressHooks;
 use crate::limits::Limits;
@@ -104,6 +106,7 @@ pub(crate) struct Call {
     pub(crate) follow_ups: FollowUps,
     pub(crate) signing: Signing,
     pub(crate) send_ids: SendIds,
+    pub(crate) requests: Requests<Response>,
     wasi_http: EgressHooks,
 }
 
@@ -155,6 +158,7 @@ impl Call {
             follow_ups: FollowUps::new(setup.publish.clone()),
             signing: Signing::new(setup.secrets.clone()),
             send_ids: SendIds::default(),
+            requests: Requests::new(&setup.limits),
             wasi_http: EgressHooks::new(egress.clone()),
             egress,
         }
@@ -237,6 +241,7 @@ impl CallState {
     /// Stops the tasks that the call left running.
     pub(crate) fn end_tasks(&mut self) {
         self.call.wasi_http = EgressHooks::new(self.call.egress.clone());
+        drop(self.call.requests.take());
     }
 
     /// Returns whether the host buffers more for the guest than the limit allows.

@@ -76,7 +76,7 @@ impl GuestCode {
             reuse: manifest.reuse,
             batch_bytes: manifest.batch.map_or(0, |batch| (batch.bytes + batch.count * BATCH_ENTRY_BYTES) as u64),
             settings: Arc::new(settings.collect()),
-            secrets: GrantedSecrets { names, all: sandbox.secrets.clone() },
+            secrets: GrantedSecrets { names, readable: Arc::default(), all: sandbox.secrets.clone() },
             gateway: sandbox.gateway(manifest, sandbox.secrets.clone()),
             clock_start: None,
             publish: Arc::new(PublishGrant {
@@ -96,6 +96,7 @@ impl GuestCode {
         let CallSetup { script, plugin, .. } = &self.setup;
         let mut code = GuestCode::link(sandbox, self.component.clone(), script, plugin, &self.digest, manifest)?;
         (code.setup.gateway, code.setup.secrets.all) = (sandbox.gateway(manifest, secrets.clone()), secrets);
+        code.setup.secrets.readable = self.setup.secrets.readable.clone();
         Ok(code)
     }
 

@@ -36,7 +36,8 @@ impl Instance {
         store.set_epoch_deadline(1);
         store.epoch_deadline_callback(CallState::on_tick);
         // The bytes that one host call may copy out of the guest.
-        let fuel = sandbox.payload_bytes_max.max(setup.batch_bytes).saturating_mul(2).saturating_add(1 << 20);
+        let fuel = sandbox.payload_bytes_max.max(setup.batch_bytes).saturating_mul(2);
+        let fuel = fuel.max(setup.limits.upload).saturating_add(1 << 20);
         store.set_hostcall_fuel(usize::try_from(fuel).unwrap_or(usize::MAX));
         store.set_max_component_handles(HANDLES_MAX);
         let serves_max = setup.reuse - fastrand::u32(0..=setup.reuse / 8);

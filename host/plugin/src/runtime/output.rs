@@ -22,6 +22,9 @@ const WRITE_BYTES_MAX: usize = 64 << 10;
 /// The last lines of stderr that are kept for the error text. A panic message has two or three.
 const TAIL_LINES_MAX: usize = 6;
 const TAIL_LINE_BYTES_MAX: usize = 1 << 10;
+/// The last lines of any origin that are kept for the message's history.
+const LAST_LINES_MAX: usize = 10;
+const LAST_LINE_BYTES_MAX: usize = 200;
 
 /// The attempt that the output belongs to.
 #[derive(Clone)]
@@ -82,6 +85,7 @@ struct State {
     stdout: Vec<u8>,
     stderr: Vec<u8>,
     tail: VecDeque<String>,
+    last_lines: VecDeque<String>,
 }
 
 impl GuestOutput {
@@ -150,6 +154,15 @@ impl GuestOutput {
         exception_first(self.0.lock().tail.iter().map(String::as_str).collect()).join("\n")
     }
 
+    /// Returns the last lines that were logged. They are redacted again, since a later request may have revealed a
+    /// credential in them.
+    pub(crate) fn last_lines(&self) -> Option<String> {
+        let State { last_lines, redactor, is_spent, .. } = &*self.0.lock();
+        let lines = last_lines.iter().map(|line| safe_text(&redactor.redact(line), LAST_LINE_BYTES_MAX));
+        let note = is_spent.then(|| "(later lines exceeded limits.log_lines or limits.log_bytes)".to_owned());
+        Some(lines.chain(note).collect::<Vec<_>>().join("\n")).filter(|text| !text.is_empty())
+    }
+
     fn write(&self, origin: Origin, mut bytes: &[u8]) {
         let mut state = self.0.lock();
         if state.is_spent {
@@ -184,6 +197,7 @@ impl State {
             stdout: vec![],
             stderr: vec![],
             tail: VecDeque::new(),
+            last_lines: VecDeque::new(),
         }
     }
 
@@ -215,6 +229,10 @@ impl State {
             self.lines_left -= 1;
             self.bytes_left -= bytes.len() as u64;
             emit(&self.facts, origin, &text);
+            if self.last_lines.len() == LAST_LINES_MAX {
+                self.last_lines.pop_front();
+            }
+            self.last_lines.push_back(text);
         }
     }
 }

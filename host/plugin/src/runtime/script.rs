@@ -38,15 +38,16 @@ const CPU_MAX: Duration = Duration::from_secs(30);
 /// The result of each of Wizer's accessors, by its name. Numbers are little-endian.
 pub type EngineState = BTreeMap<String, Vec<u8>>;
 
-/// Compiles a module to the engine's bytecode, and runs none of it.
+/// Compiles a module to the engine's bytecode, and runs none of it. `imports` has the files that it may import.
 pub(crate) async fn compile(
     sandbox: &Arc<Sandbox>,
     engine: Arc<Component>,
     file: &str,
     source: Bytes,
     source_map: Option<String>,
+    imports: &[u8],
 ) -> Result<Vec<u8>, String> {
-    let (code, name) = (without_grants(sandbox, engine, file, &[])?, file.to_owned());
+    let (code, name) = (without_grants(sandbox, engine, file, imports)?, file.to_owned());
     let compiled = code.with_instance(sandbox, move |store, instance| {
         async move {
             store.set_hostcall_fuel(MEMORY_BYTES_MAX as usize);

@@ -153,6 +153,9 @@ fn failed(error: &wasmtime::Error, seen: &Observations, limits: &Limits) -> Verd
     let what = match (trap, error.downcast_ref::<I32Exit>()) {
         _ if is_exception(error, seen) => String::new(),
         (_, Some(I32Exit(code))) => format!("called exit({code}) before answering"),
+        _ if error.root_cause().to_string().contains("fuel allocated for hostcalls") => {
+            format!("passed more than {} MiB to the relay at once (limits.upload)", limits.upload.div_ceil(1 << 20))
+        }
         (Some(trap), _) => format!("{trap}{}", failed_function(error)),
         _ => format!("{}{}", error.root_cause(), failed_function(error)),
     };

@@ -10,6 +10,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use metrics::counter;
 use outboxd_base::handler::{CallControl, Handled};
+use outboxd_core::failure::CallDetails;
 use outboxd_core::failure::Past;
 use outboxd_core::{Bisection, Blame, Claim, Outcome, Reason, Target, one_line};
 use tokio::sync::oneshot;
@@ -167,8 +168,9 @@ impl Delivery<'_> {
             let blame = if is_counted { Blame::Message } else { Blame::Plugin };
             let outcome = Outcome::Fault { reason, error: error.clone(), blame };
             let handled = Handled { digest: Some(version.digest().clone()), ..Handled::new(outcome) };
+            let details = CallDetails { contacts: call.contacts.clone(), log: None };
             // They share the evidence, or a canary would count them as calls that went well.
-            member.respond(Called { handled, evidence: last.evidence, contacts: call.contacts.clone() });
+            member.respond(Called { handled, evidence: last.evidence, details });
         }
     }
 }
@@ -219,7 +221,9 @@ impl Member {
             retry_after: call.retry_after,
             ..Handled::new(version.record(verdict, call, &self.claim, &self.past))
         };
-        self.respond(Called { handled, evidence, contacts: call.contacts.clone() });
+        // The log of a larger batch is about other messages too, which may be another tenant's.
+        let details = CallDetails { contacts: call.contacts.clone(), log: call.log.clone().filter(|_| count == 1) };
+        self.respond(Called { handled, evidence, details });
     }
 
     pub(super) fn respond(self, called: Called) {

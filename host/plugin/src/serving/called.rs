@@ -2,7 +2,7 @@
 
 use outboxd_base::handler::Handled;
 use outboxd_core::Outcome;
-use outboxd_core::failure::Contacts;
+use outboxd_core::failure::CallDetails;
 
 use crate::runtime::Evidence;
 
@@ -10,12 +10,12 @@ pub(super) struct Called {
     pub(super) handled: Handled,
     /// What this call alone shows about the version.
     pub(super) evidence: Evidence,
-    pub(super) contacts: Contacts,
+    pub(super) details: CallDetails,
 }
 
 impl Called {
     /// Wraps an outcome that the host has decided by itself.
     pub(super) fn without_call(outcome: Outcome) -> Called {
-        Called { handled: Handled::new(outcome), evidence: Evidence::None, contacts: Contacts::default() }
+        Called { handled: Handled::new(outcome), evidence: Evidence::None, details: CallDetails::default() }
     }
 }

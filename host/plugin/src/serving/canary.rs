@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use outboxd_base::handler::{CallControl, Handled, Handler};
-use outboxd_core::failure::{Contacts, Past};
+use outboxd_core::failure::{CallDetails, Past};
 use outboxd_core::{Blame, Claim, Outcome};
 use tokio::runtime::Handle;
 
@@ -38,12 +38,12 @@ impl Handler for CanaryHandler {
         self.attempt(claim, &Past::default(), call).await.0
     }
 
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, Contacts) {
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, CallDetails) {
         let id = claim.message.id;
         if !self.canary.trial.takes(id, fastrand::f64()) {
             return self.stable.attempt(claim, past, call).await;
         }
-        let Called { mut handled, evidence, contacts } = self.candidate.call(claim, past, call).await;
+        let Called { mut handled, evidence, details } = self.candidate.call(claim, past, call).await;
         if let Outcome::Fault { blame, .. } = &mut handled.outcome
             && evidence == Evidence::Fault
         {
@@ -55,7 +55,7 @@ impl Handler for CanaryHandler {
             let end = self.end.clone();
             tokio::task::spawn_blocking(move || end(decision));
         }
-        (handled, contacts)
+        (handled, details)
     }
 
     fn threads(&self) -> Option<Handle> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use outboxd_base::handler::{CallControl, Handled, Handler};
-use outboxd_core::failure::{Contacts, Past};
+use outboxd_core::failure::{CallDetails, Past};
 use outboxd_core::{Blame, Claim, FollowUp, Outcome, Reason};
 use tokio::runtime::Handle;
 
@@ -28,9 +28,9 @@ impl Handler for Guest {
         self.attempt(claim, &Past::default(), call).await.0
     }
 
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, Contacts) {
-        let Called { handled, contacts, .. } = self.call(claim, past, call).await;
-        (handled, contacts)
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, CallDetails) {
+        let Called { handled, details, .. } = self.call(claim, past, call).await;
+        (handled, details)
     }
 
     fn threads(&self) -> Option<Handle> {
@@ -74,7 +74,7 @@ impl Guest {
                     follow_ups: report.published.into_iter().map(FollowUp::New).collect(),
                     has_checkpoint: report.saved.is_some(),
                 };
-                Called { handled, evidence, contacts: report.contacts }
+                Called { handled, evidence, details: CallDetails { contacts: report.contacts, log: report.log } }
             }
             Err(error) => {
                 tracing::error!(message.id = %claim.message.id, "message {}: {error}", claim.message.id);

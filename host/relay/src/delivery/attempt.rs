@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use outboxd_base::endpoints::Endpoints;
 use outboxd_base::handler::{CallControl, Checkpoints as _, Handled, Handlers, Route};
-use outboxd_core::failure::{Conclusion, Contacts, Ended, Outage, Outages, Past};
+use outboxd_core::failure::{CallDetails, Conclusion, Contacts, Ended, Outage, Outages, Past};
 use outboxd_core::{
     AttemptRecord, Blame, Claim, Held, Jitter, Order, Outcome, Reason, RetryPolicy, Settlement, Transition, admit,
     one_line,
@@ -178,7 +178,7 @@ impl Attempts {
             recipient: None,
             batch_wait: can_fill_batch.then(|| self.stopping.clone()),
         };
-        let (handled, contacts) = route.handler.attempt(claim, past, call).await;
+        let (handled, details) = route.handler.attempt(claim, past, call).await;
         let took = started.elapsed();
         let may_die = match handled.outcome {
             Outcome::Success => false,
@@ -188,7 +188,7 @@ impl Attempts {
         let is_cancelled = may_die
             && !self.handlers.dead_letter_topics(&claim.message.topic).is_empty()
             && !checkpoints.cancelled(vec![claim.message.id]).await.is_empty();
-        let called = Some((route.plugin, contacts));
+        let called = Some((route.plugin, details));
         Attempted { handled, called, took, policy: route.policy, spacing: route.spacing, room: None, is_cancelled }
     }
 
@@ -210,27 +210,29 @@ impl Attempts {
             policy: &policy,
             spacing,
             outcome: &handled.outcome,
-            cause: called.as_ref().map(|(_, contacts)| contacts.cause()).unwrap_or_default(),
+            cause: called.as_ref().map(|(_, details)| details.contacts.cause()).unwrap_or_default(),
             target: handled.target,
             has_error_response: handled.http_status.is_some_and(|status| status >= 500),
             retry_after: handled.retry_after,
             pause_key: handled.pause_key,
             took,
         };
-        let outage = called.map(|(plugin, contacts)| self.observe(&plugin, &contacts, &ended)).unwrap_or_default();
+        let outage = called.as_ref().map(|(plugin, details)| self.observe(plugin, &details.contacts, &ended));
+        let outage = outage.unwrap_or_default();
         let Conclusion { transition, rest, wait } = ended.conclude(outage.lasted, &*self.draw_jitter);
         report(&claim, &transition, requested_at, outage.is_noisy);
         let dead_letter_topics = || self.handlers.dead_letter_topics(&claim.message.topic);
-        let note = match (wait, &transition) {
-            (Some(wait), _) => {
-                self.recovery.iter().for_each(|recovery| recovery.add(&claim.message.topic, &wait));
-                Some(Note::Wait(wait))
-            }
-            (None, Transition::Dead { .. }) if !is_cancelled => {
+        if let (Some(recovery), Some(wait)) = (&self.recovery, &wait) {
+            recovery.add(&claim.message.topic, wait);
+        }
+        let events = match transition {
+            Transition::Dead { .. } if !is_cancelled => {
                 dead_letter_events(&dead_letter_topics(), &claim.message, &transition)
             }
-            (None, _) => None,
+            _ => Vec::new(),
         };
+        let log = called.and_then(|(_, details)| details.log).filter(|_| transition != Transition::Delivered);
+        let note = Some(Note { wait, events, log }).filter(|note| *note != Note::default());
         let record = AttemptRecord {
             attempt,
             took,
@@ -295,7 +297,7 @@ pub struct Leased {
 struct Attempted {
     handled: Handled,
     /// The plugin that was called, if any, and what its call has used.
-    called: Option<(Arc<str>, Contacts)>,
+    called: Option<(Arc<str>, CallDetails)>,
     took: Duration,
     policy: Arc<RetryPolicy>,
     spacing: Duration,

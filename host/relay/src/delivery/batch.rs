@@ -44,7 +44,7 @@ pub enum Slot {
 impl PendingResult {
     /// Returns whether writing it inserts messages, which needs a privilege and may run the application's triggers.
     pub fn publishes(&self) -> bool {
-        self.holds.publishing.is_some() || matches!(self.note, Some(Note::Events(_)))
+        self.holds.publishing.is_some() || self.note.as_ref().is_some_and(|note| !note.events.is_empty())
     }
 }
 

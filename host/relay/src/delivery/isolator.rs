@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_core::{Held, LeaseStatus, Settlement};
-use outboxd_store::{Note, StoreError};
+use outboxd_store::{StoreError};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -105,7 +105,7 @@ impl Isolator {
 
     /// Returns whether the result has an event and could be written without it. Otherwise it keeps the event.
     async fn write_without_event(&mut self, result: &mut Batch, error: &StoreError) -> bool {
-        if !result.notes.values().any(|note| matches!(note, Note::Events(_))) {
+        if !result.notes.values().any(|note| !note.events.is_empty()) {
             return false;
         }
         let notes = std::mem::take(&mut result.notes);
@@ -156,10 +156,10 @@ fn refused(mut result: Batch, error: &str) -> Option<Batch> {
     let (settlement, holds) = (result.settlements.first_mut()?, result.holds.first_mut()?);
     let id = settlement.id;
     if let Some(publishing) = holds.publishing.take() {
-        result.notes.extend(publishing.refused(settlement, error).map(|note| (id, note)));
+        result.notes.entry(id).or_default().events = publishing.refused(settlement, error);
         return Some(result);
     }
-    if let Some(Note::Events(_)) = result.notes.remove(&id) {
+    if result.notes.remove(&id).is_some_and(|note| !note.events.is_empty()) {
         report_dropped_event(settlement, error);
         return Some(result);
     }

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use outboxd_base::redact;
 use outboxd_core::failure::dead_letter_event;
 use outboxd_core::{
-    Blame, Claim, FollowUp, Jitter, Message, Outcome, Reason, RetryPolicy, Settlement, Transition, decide,
+    Blame, Claim, Draft, FollowUp, Jitter, Message, Outcome, Reason, RetryPolicy, Settlement, Transition, decide,
 };
-use outboxd_store::Note;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The total size of unwritten follow-ups, which also bounds one transaction. Workers block beyond it. Bytes.
@@ -66,20 +65,21 @@ impl Publishing {
 
     /// Turns the success into a failed attempt with the database's error. A message must not count as delivered without
     /// its follow-ups.
-    pub fn refused(self, settlement: &mut Settlement, error: &str) -> Option<Note> {
+    pub fn refused(self, settlement: &mut Settlement, error: &str) -> Vec<Draft> {
         let (id, error) = (settlement.id, format!("the database refuses its follow-ups: {error}"));
         tracing::warn!(message.id = %id, "message {id} is not delivered: {error}");
         let fault = Outcome::Fault { reason: Reason::Denied, error, blame: Blame::Message };
         let transition = decide(fault, None, settlement.record.attempt, &self.policy, self.jitter);
         settlement.transition = settlement.order.after_rest(transition, settlement.rest.time);
         settlement.follow_ups.clear();
-        self.if_dead.and_then(|(claim, topics)| dead_letter_events(&topics, &claim.message, &settlement.transition))
+        self.if_dead.map_or_else(Vec::new, |(claim, topics)| {
+            dead_letter_events(&topics, &claim.message, &settlement.transition)
+        })
     }
 }
 
 /// Builds the events for these topics if the transition dead-letters the message.
-pub fn dead_letter_events(topics: &[String], message: &Message, transition: &Transition) -> Option<Note> {
-    let Transition::Dead { reason, error } = transition else { return None };
-    let events = topics.iter().filter_map(|topic| dead_letter_event(topic, message, *reason, &redact::text(error)));
-    Some(Vec::from_iter(events)).filter(|events| !events.is_empty()).map(Note::Events)
+pub fn dead_letter_events(topics: &[String], message: &Message, transition: &Transition) -> Vec<Draft> {
+    let Transition::Dead { reason, error } = transition else { return Vec::new() };
+    topics.iter().filter_map(|topic| dead_letter_event(topic, message, *reason, &redact::text(error))).collect()
 }

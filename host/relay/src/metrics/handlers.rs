@@ -8,7 +8,7 @@ use metrics::{Histogram, histogram};
 use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, PluginConcurrency, Route};
 use outboxd_base::schedule::Schedule;
 use outboxd_core::Claim;
-use outboxd_core::failure::{Contacts, Past};
+use outboxd_core::failure::{CallDetails, Past};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -75,7 +75,7 @@ impl Handler for MeteredHandler {
         self.attempt(claim, &Past::default(), call).await.0
     }
 
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, Contacts) {
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, CallDetails) {
         let started = Instant::now();
         let handled = self.inner.attempt(claim, past, call).await;
         self.times.of(&claim.message.topic, &self.plugin).record(started.elapsed().as_secs_f64());

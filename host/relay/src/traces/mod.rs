@@ -20,7 +20,7 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
 use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, PluginConcurrency, Route};
 use outboxd_base::schedule::Schedule;
-use outboxd_core::failure::{Contacts, Past};
+use outboxd_core::failure::{CallDetails, Past};
 use outboxd_core::{Claim, Outcome};
 
 const PATH: &str = "/v1/traces";
@@ -126,7 +126,7 @@ impl Handler for TracedHandler {
         self.attempt(claim, &Past::default(), call).await.0
     }
 
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, Contacts) {
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, CallDetails) {
         let message = &claim.message;
         let propagator = TraceContextPropagator::new();
         let producers = propagator.extract_with_context(&Context::new(), &Headers(&message.headers));
@@ -148,7 +148,7 @@ impl Handler for TracedHandler {
         let own = Context::new().with_remote_span_context(span.span_context().clone());
         propagator.inject_context(&own, &mut headers);
         let traced = Arc::new(carrying(claim, headers.remove(TRACEPARENT)));
-        let (mut handled, contacts) = self.inner.attempt(&traced, past, call).await;
+        let (mut handled, details) = self.inner.attempt(&traced, past, call).await;
 
         let (word, error) = parts(&handled.outcome);
         span.set_attribute(KeyValue::new("outboxd.outcome", word));
@@ -160,7 +160,7 @@ impl Handler for TracedHandler {
             handled.clues.get_or_insert_default().trace_id = Some(span.span_context().trace_id().to_string());
         }
         span.end();
-        (handled, contacts)
+        (handled, details)
     }
 }
 

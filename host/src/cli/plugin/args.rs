@@ -26,6 +26,14 @@ pub enum PluginCommand {
         #[arg(long)]
         lang: Option<Lang>,
     },
+    /// Write this version's SDK and build tools into .outboxd/ in the current directory
+    ///
+    /// The build script of a project runs this, and replaces any changes in that directory
+    Sdk {
+        /// Programming language of the project
+        #[arg(long)]
+        lang: Lang,
+    },
     /// Convert a JavaScript bundle, or a plain WebAssembly module of a C or Go compiler, into a component that a relay
     /// can load
     ///

@@ -24,9 +24,9 @@ use crate::cli::{output, settings};
 use crate::config::WrongSettings;
 
 /// The version of `wit/v1`.
-const NEWEST: &str = "1.2.0";
+const NEWEST: &str = "1.3.0";
 /// The versions of the contract that a module may be compiled for.
-const VERSIONS: [&str; 3] = [NEWEST, "1.1.0", "1.0.0"];
+const VERSIONS: [&str; 4] = [NEWEST, "1.2.0", "1.1.0", "1.0.0"];
 /// World with all imports of the contract. A component keeps only those that its module uses.
 const WORLD: &str = "plugin-wasi-http";
 
@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     const HANDLER: &str = r#"
-        (func (export "outboxd:plugin/handler@1.2.0#handle")
+        (func (export "outboxd:plugin/handler@1.3.0#handle")
             (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i64) (result i32) unreachable)
         (memory (export "memory") 1)
         (func (export "cabi_realloc") (param i32 i32 i32 i32) (result i32) unreachable)"#;
@@ -203,15 +203,15 @@ mod tests {
     fn a_module_becomes_a_component_with_the_imports_that_it_uses() {
         let component = built(
             r#"(import "wasi_snapshot_preview1" "random_get" (func (param i32 i32) (result i32)))
-            (import "outboxd:plugin/context@1.2.0" "deadline-ms" (func (result i64)))"#,
+            (import "outboxd:plugin/context@1.3.0" "deadline-ms" (func (result i64)))"#,
             HANDLER,
         )
         .unwrap();
 
         assert_eq!(kind(&component), Ok(Kind::Component));
         let text = String::from_utf8_lossy(&component).into_owned();
-        assert!(text.contains("outboxd:plugin/context@1.2.0") && text.contains("wasi:random/random@0.2"));
-        assert!(!text.contains("outboxd:plugin/secrets@1.2.0") && !text.contains("wasi:http/outgoing-handler"));
+        assert!(text.contains("outboxd:plugin/context@1.3.0") && text.contains("wasi:random/random@0.2"));
+        assert!(!text.contains("outboxd:plugin/secrets@1.3.0") && !text.contains("wasi:http/outgoing-handler"));
     }
 
     #[test]
@@ -223,7 +223,7 @@ mod tests {
         // A relay that speaks only 1.0 would refuse the later version's number and functions.
         let text = String::from_utf8_lossy(&component).into_owned();
         assert!(text.contains("outboxd:plugin/messages@1.0.0"));
-        assert!(!text.contains("@1.2.0") && !text.contains("saved") && !text.contains("brokers"));
+        assert!(!text.contains("@1.3.0") && !text.contains("saved") && !text.contains("brokers"));
     }
 
     #[test]
@@ -260,18 +260,18 @@ mod tests {
             (b"int main() {}".to_vec(), "this is text"),
             (b"\x7fELF\x02\x01\x01\0".to_vec(), "not a WebAssembly file"),
             (b"\0asm\x01\0\0\0\x01\xff".to_vec(), "it is damaged: "),
-            (module("", ""), "it exports nothing, but no \"outboxd:plugin/handler@1.2.0#handle\""),
+            (module("", ""), "it exports nothing, but no \"outboxd:plugin/handler@1.3.0#handle\""),
             (
                 module("", r#"(func (export "handle"))"#),
-                "it exports handle, but no \"outboxd:plugin/handler@1.2.0#handle\"",
+                "it exports handle, but no \"outboxd:plugin/handler@1.3.0#handle\"",
             ),
             (module("", &later), "it exports outboxd:plugin/handler@1.9.0#handle, "),
             (module("", r#"(func (export "_start"))"#), "-mexec-model=reactor"),
             (module(r#"(import "env" "cJSON_Parse" (func))"#, HANDLER), "it imports \"cJSON_Parse\" from \"env\""),
-            (module(r#"(import "outboxd:plugin/queue@1.2.0" "push" (func))"#, HANDLER), "outboxd:plugin/queue@1.2.0"),
-            (module(r#"(import "outboxd:plugin/context@1.2.0" "deadline" (func))"#, HANDLER), "deadline"),
+            (module(r#"(import "outboxd:plugin/queue@1.3.0" "push" (func))"#, HANDLER), "outboxd:plugin/queue@1.3.0"),
+            (module(r#"(import "outboxd:plugin/context@1.3.0" "deadline" (func))"#, HANDLER), "deadline"),
             (module(r#"(import "wasi_snapshot_preview1" "fork" (func))"#, HANDLER), "fork"),
-            (module("", r#"(func (export "outboxd:plugin/handler@1.2.0#handle"))"#), "handler@1.2.0#handle"),
+            (module("", r#"(func (export "outboxd:plugin/handler@1.3.0#handle"))"#), "handler@1.3.0#handle"),
         ] {
             let error = component_of(bytes).unwrap_err();
             assert!(error.contains(words) && !error.contains('\n'), "{error}");
@@ -280,7 +280,7 @@ mod tests {
 
     #[test]
     fn the_bindings_of_the_templates_know_every_function_of_the_contract() {
-        let text = |lang| templates::of(lang).into_iter().map(|(_, text)| text).collect::<String>();
+        let text = |lang| templates::sdk(lang).into_iter().map(|(_, text)| text).collect::<String>();
         let (go, c) = (text(Lang::Go), text(Lang::C));
         let (resolve, _) = contract(NEWEST).unwrap();
         let (_, world) = resolve.worlds.iter().find(|(_, world)| world.name == "plugin").unwrap();

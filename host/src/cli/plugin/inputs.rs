@@ -76,7 +76,9 @@ impl Inputs {
             lines.filter(|line| !line.starts_with(['#', '!'])).chain(IGNORED).chain(output).collect();
         let is_input = |path: &Path| {
             let relative = path.strip_prefix(&self.folder).unwrap_or(path).to_string_lossy();
-            relative.starts_with(&self.prefix) && !patterns.iter().any(|pattern| ignores(pattern, &relative))
+            // By convention, the files that plugins share start with an underscore.
+            (relative.starts_with(&self.prefix) || relative.starts_with('_'))
+                && !patterns.iter().any(|pattern| ignores(pattern, &relative))
         };
         let (mut files, mut folders, mut next) = (vec![], vec![self.folder.clone()], 0);
         while let Some(folder) = folders.get(next).filter(|_| files.len() + folders.len() < ENTRIES_MAX) {

@@ -12,6 +12,7 @@ mod invoke;
 mod list;
 mod new;
 mod new_source;
+mod sdk;
 mod templates;
 mod test;
 
@@ -35,6 +36,7 @@ use outboxd_store::{Notify, Store, StoreOptions};
 pub async fn plugin(global: &Global, command: PluginCommand) -> anyhow::Result<()> {
     match command {
         PluginCommand::New { name, lang } => new::new(&name, lang),
+        PluginCommand::Sdk { lang } => sdk::sdk(lang),
         PluginCommand::Build(args) => build::build(global, args).await,
         PluginCommand::Dev { path } => dev::dev(global, &path).await,
         PluginCommand::Check { file, json } if file.is_dir() => check_folder::check(global, &file, json).await,

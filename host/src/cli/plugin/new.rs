@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
+use clap::ValueEnum as _;
 use outboxd_files::is_source;
 
 use super::args::Lang;
@@ -45,9 +46,16 @@ fn check_name(name: &str) -> anyhow::Result<()> {
 
 /// Writes the project into a new folder. An existing folder is an error, and stays as it is.
 fn project(name: &str, lang: Lang) -> anyhow::Result<()> {
-    let files = templates::of(lang).into_iter();
-    make(Path::new(name), files.map(|(path, text)| (path.replace("{{name}}", name), text.replace("{{name}}", name))))?;
+    let language = lang.to_possible_value().context("the language has no name")?;
+    let setup: String = templates::setup(lang).iter().map(|command| format!("{command}\n")).collect();
+    let filled = |text: &str| {
+        text.replace("{{name}}", name).replace("{{lang}}", language.get_name()).replace("{{setup}}", &setup)
+    };
+    make(Path::new(name), templates::project(lang).into_iter().map(|(path, text)| (filled(path), filled(text))))?;
     output::line(format!("created {name}/; its README.md explains the files. Next:"));
+    if !setup.is_empty() {
+        output::line(format!("  (cd {name} && {})", templates::setup(lang).join(" && ")));
+    }
     output::line(format!("  {name}/build"));
     output::line(format!("  outboxd plugin test {name}/{name}.wasm"));
     Ok(())
@@ -73,7 +81,7 @@ fn make(dir: &Path, files: impl IntoIterator<Item = (String, String)>) -> anyhow
     written
 }
 
-fn write(path: &Path, text: &str) -> std::io::Result<()> {
+pub(super) fn write(path: &Path, text: &str) -> std::io::Result<()> {
     if let Some(folder) = path.parent() {
         std::fs::create_dir_all(folder)?;
     }

@@ -1,4 +1,5 @@
-//! Files of the projects that `plugin new` writes. `{{name}}` in a path or a text becomes the plugin's name.
+//! The files of plugin projects: those that `plugin new` writes for the user to edit, and those that `plugin sdk` supplies to
+//! each build. `{{name}}` and `{{lang}}` in the former are replaced.
 
 use super::args::Lang;
 
@@ -14,15 +15,15 @@ macro_rules! files {
     };
 }
 
-/// Files of every project.
+/// The files of every plugin.
 pub const COMMON: &[File] = files!("plugins/templates/common":
     "{{name}}.toml" = "manifest.toml",
     "{{name}}.tests/delivers.json" = "delivers.json",
     "{{name}}.tests/waits.json" = "waits.json",
-    "{{name}}.tests/waits-until-a-date.json" = "waits-until-a-date.json",
-    "{{name}}.tests/waits-without-a-time.json" = "waits-without-a-time.json",
     "{{name}}.tests/refuses.json" = "refuses.json",
 );
+
+const PROJECT: &[File] = files!("plugins/templates/common": "README.md", "build");
 
 /// The plugin contract, which the binding generators of the languages read.
 pub const WIT: &[File] = files!("wit/v1":
@@ -43,43 +44,34 @@ const RUST: &[File] = files!("plugins/templates/rust":
     ".gitignore" = "gitignore",
     // Under its own name it would be a broken package to `cargo install --git`, which reads every Cargo.toml.
     "Cargo.toml" = "crate.toml",
-    "README.md",
-    "build",
     "src/lib.rs",
 );
 
-/// Library for plugins in Rust. Each project gets a copy, since no registry has the library.
-const SDK_RUST: &[File] = files!("plugins/sdk-rust":
+const RUST_BUILD: &[File] = files!("plugins/templates/rust": "build");
+
+const RUST_SDK: &[File] = files!("plugins/sdk-rust":
     "sdk/Cargo.toml" = "Cargo.toml",
     "sdk/src/batch.rs" = "src/batch.rs",
     "sdk/src/broker.rs" = "src/broker.rs",
     "sdk/src/call.rs" = "src/call.rs",
     "sdk/src/http.rs" = "src/http.rs",
+    "sdk/src/jwt.rs" = "src/jwt.rs",
     "sdk/src/lean_imports.rs" = "src/lean_imports.rs",
     "sdk/src/lib.rs" = "src/lib.rs",
     "sdk/src/outbox.rs" = "src/outbox.rs",
     "sdk/src/retry_after.rs" = "src/retry_after.rs",
 );
 
-const JS: &[File] = files!("plugins/templates/js":
-    "README.md",
-    "build",
-    "package.json",
-    "plugin.js",
-);
-
-const TS: &[File] = files!("plugins/templates/ts":
-    "README.md",
-    "build",
-    "package.json",
-    "plugin.ts",
-);
+const NODE: &[File] = files!("plugins/templates/js": ".gitignore" = "gitignore", "tsconfig.json" = "project.json");
+const JS: &[File] = files!("plugins/templates/js": "package.json", "plugin.js");
+const TS: &[File] = files!("plugins/templates/ts": "package.json", "plugin.ts");
 
 /// The bundler and its polyfills, which projects in JavaScript and TypeScript share.
 const BUNDLER: &[File] = files!("plugins/templates/js":
-    ".gitignore" = "gitignore",
+    "build",
     "bundler/build.mjs",
     "bundler/globals.mjs",
+    "bundler/globals/atomics.ts",
     "bundler/globals/buffer.ts",
     "bundler/globals/intl-patterns.ts",
     "bundler/globals/intl.ts",
@@ -102,7 +94,9 @@ const BUNDLER: &[File] = files!("plugins/templates/js":
     "bundler/node/url.ts",
     "bundler/node/util.ts",
     "bundler/node/zlib.ts",
+    "bundler/packages.json" = "package.json",
     "bundler/project.mjs",
+    "bundler/undici.ts",
     "tsconfig.json",
 );
 
@@ -113,10 +107,13 @@ const ENGINE_TYPES: &[File] = files!("plugins/engine": "outboxd.d.ts");
 const PYTHON: &[File] = files!("plugins/templates/python":
     "{{name}}.toml" = "manifest.toml",
     ".gitignore" = "gitignore",
-    "README.md",
     "app.py",
+    "pyrightconfig.json" = "project.json",
+    "requirements.txt",
+);
+
+const PYTHON_SDK: &[File] = files!("plugins/templates/python":
     "build",
-    "build.ignore",
     "outboxd/__init__.py",
     "outboxd/answers.py",
     "outboxd/batches.py",
@@ -124,7 +121,9 @@ const PYTHON: &[File] = files!("plugins/templates/python":
     "outboxd/host_log.py",
     "outboxd/loop.py",
     "outboxd/messages.py",
+    "outboxd/placeholders.py",
     "outboxd/sender.py",
+    "outboxd/signing.py",
     "outboxd/traps.py",
     "outboxd_build/__init__.py",
     "outboxd_build/code.wit",
@@ -138,6 +137,7 @@ const PYTHON: &[File] = files!("plugins/templates/python":
     "outboxd_runtime/exchange.py",
     "outboxd_runtime/files.py",
     "outboxd_runtime/handler.py",
+    "outboxd_runtime/library.py",
     "outboxd_runtime/main.py",
     "outboxd_runtime/modules.py",
     "outboxd_runtime/native.py",
@@ -145,10 +145,9 @@ const PYTHON: &[File] = files!("plugins/templates/python":
     "outboxd_runtime/plan.py",
     "outboxd_runtime/process.py",
     "outboxd_runtime/project.py",
+    "outboxd_runtime/temporary.py",
     "outboxd_runtime/threads.py",
     "outboxd_runtime/tls.py",
-    "pyrightconfig.json",
-    "requirements.txt",
     "stubs/componentize_py_types.py",
     "stubs/wit_world/__init__.py",
     "stubs/wit_world/exports/__init__.py",
@@ -167,10 +166,12 @@ const PYTHON: &[File] = files!("plugins/templates/python":
 
 const GO: &[File] = files!("plugins/templates/go":
     ".gitignore" = "gitignore",
-    "README.md",
-    "build",
     "go.mod",
     "plugin.go",
+);
+
+const GO_SDK: &[File] = files!("plugins/templates/go":
+    "build",
     "sdk/call.go",
     "sdk/gen/export_outboxd_plugin_handler/handle.go",
     "sdk/gen/outboxd_plugin_brokers/empty.s",
@@ -209,12 +210,15 @@ const GO: &[File] = files!("plugins/templates/go":
 
 const C: &[File] = files!("plugins/templates/c":
     ".gitignore" = "gitignore",
-    "README.md",
+    "handler.c",
+    "compile_flags.txt",
+);
+
+const C_SDK: &[File] = files!("plugins/templates/c":
     "build",
     "call.h",
     "gen/plugin.c",
     "gen/plugin.h",
-    "handler.c",
     "http.c",
     "json.c",
     "keys.c",
@@ -223,22 +227,45 @@ const C: &[File] = files!("plugins/templates/c":
     "outboxd.h",
 );
 
-/// The files of a project. Of two files with the same path, the later one counts.
-pub fn of(lang: Lang) -> Vec<File> {
+/// The files that the user edits. Of two files with the same path, the later one counts.
+pub fn project(lang: Lang) -> Vec<File> {
+    let own: &[&[File]] = match lang {
+        Lang::Rust => &[RUST],
+        Lang::Js => &[NODE, JS],
+        Lang::Ts => &[NODE, TS],
+        Lang::Python => &[PYTHON],
+        Lang::Go => &[GO],
+        Lang::C => &[C],
+    };
+    [COMMON, PROJECT, &own.concat()].concat()
+}
+
+/// The files that the binary supplies.
+pub fn sdk(lang: Lang) -> Vec<File> {
     let lists: &[&[File]] = match lang {
-        Lang::Rust => &[COMMON, WIT, RUST, SDK_RUST],
-        Lang::Js => &[COMMON, JS, BUNDLER, ENGINE_TYPES],
-        Lang::Ts => &[COMMON, TS, BUNDLER, ENGINE_TYPES],
-        Lang::Python => &[COMMON, WIT, PYTHON],
-        Lang::Go => &[COMMON, WIT, GO],
-        Lang::C => &[COMMON, WIT, C],
+        Lang::Rust => &[WIT, RUST_BUILD, RUST_SDK],
+        Lang::Js | Lang::Ts => &[BUNDLER, ENGINE_TYPES],
+        Lang::Python => &[WIT, PYTHON_SDK],
+        Lang::Go => &[WIT, GO_SDK],
+        Lang::C => &[WIT, C_SDK],
     };
     lists.concat()
+}
+
+/// The commands that install a project's packages.
+pub fn setup(lang: Lang) -> &'static [&'static str] {
+    match lang {
+        Lang::Js | Lang::Ts => &["npm install"],
+        Lang::Python => &["python3 -m venv .venv", ".venv/bin/pip install -r requirements.txt"],
+        Lang::Rust | Lang::Go | Lang::C => &[],
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use std::path::{Path, PathBuf};
+
+    use clap::ValueEnum as _;
 
     use super::*;
 
@@ -248,29 +275,28 @@ mod tests {
     }
 
     #[test]
-    fn every_file_of_the_templates_is_written_by_plugin_new() {
+    fn every_file_of_the_templates_is_listed() {
         let root = outboxd_test_support::repository();
-        for (folder, list) in [
-            ("plugins/templates/common", COMMON),
-            ("plugins/templates/rust", RUST),
-            ("plugins/sdk-rust", SDK_RUST),
-            ("plugins/templates/js", &[JS, BUNDLER].concat()),
-            ("plugins/templates/ts", TS),
-            ("plugins/templates/python", PYTHON),
-            ("plugins/templates/go", GO),
-            ("plugins/templates/c", C),
-            ("wit/v1", WIT),
-        ] {
-            let mut on_disk = files_of(&root.join(folder));
-            // A project has its own README, and its first build makes the lock file.
-            on_disk.retain(|file| {
-                folder != "plugins/sdk-rust" || !(file.ends_with("Cargo.lock") || file.ends_with("README.md"))
-            });
-            for file in &on_disk {
-                let text = std::fs::read_to_string(file).unwrap();
-                assert!(list.iter().any(|(_, listed)| *listed == text), "{file:?} is not listed");
-            }
-            assert_eq!(on_disk.len(), list.len(), "{folder}");
+        let listed: Vec<File> =
+            Lang::value_variants().iter().flat_map(|lang| [project(*lang), sdk(*lang)].concat()).collect();
+        let templates =
+            ["common", "rust", "js", "ts", "python", "go", "c"].map(|name| root.join("plugins/templates").join(name));
+        let folders = templates.into_iter().chain(["plugins/sdk-rust/src", "wit/v1"].map(|folder| root.join(folder)));
+
+        // That one is for the repository's own type check.
+        for file in folders.flat_map(|folder| files_of(&folder)).filter(|file| !file.ends_with("pyrightconfig.json")) {
+            let text = std::fs::read_to_string(&file).unwrap();
+            assert!(listed.iter().any(|(_, listed)| *listed == text), "{file:?} is not listed");
+        }
+    }
+
+    #[test]
+    fn a_new_project_is_small() {
+        for lang in Lang::value_variants() {
+            let files: std::collections::BTreeMap<_, _> = project(*lang).into_iter().collect();
+            let lines: usize = files.values().map(|text| text.lines().count()).sum();
+
+            assert!(files.len() <= 10 && lines <= 150, "{lang:?}: {} files, {lines} lines", files.len());
         }
     }
 }

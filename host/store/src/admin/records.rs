@@ -17,6 +17,21 @@ use super::needle::Needle;
 use crate::statement::Statement;
 use crate::{HistoryEntry, MessageDetail, MessageSummary, Period, StoreError, Tallies, Tally};
 
+/// The last lines that the handler logged in one attempt.
+#[derive(Clone, Debug, serde::Deserialize)]
+pub struct AttemptLog {
+    at_ms: i64,
+    attempt: u32,
+    log: Option<String>,
+}
+
+impl AttemptLog {
+    /// Returns the lines of `entry`, if it has any.
+    pub fn of<'a>(entry: &HistoryEntry, logs: &'a [AttemptLog]) -> Option<&'a str> {
+        logs.iter().find(|log| (log.at_ms, log.attempt) == (entry.at_ms, entry.attempt))?.log.as_deref()
+    }
+}
+
 /// Searches the outbox, and keeps the changes of people and the sums of relays. The last four functions fail as
 /// [`StoreError::Broken`] on schema 4, and for a role without rights on their tables.
 #[async_trait]
@@ -63,6 +78,12 @@ pub trait OutboxRecords: Send + Sync {
 
     /// Reads a message's checkpoint without a lease. Schema 4 has none.
     async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, StoreError>;
+
+    /// Reads what the handlers of a message's failed attempts have logged. It is not part of [`HistoryEntry`], which is
+    /// released and cannot grow.
+    async fn attempt_logs(&self, _id: MessageId) -> Result<Vec<AttemptLog>, StoreError> {
+        Ok(Vec::new())
+    }
 
     /// Makes redriven messages dead again that have had no attempt since, and answers how many. A message with a key is
     /// left if it is due or has its key's turn: its death would block the key.

@@ -7,9 +7,10 @@ use super::admin::{converted, detail};
 use super::{Database, query};
 use crate::admin::record_rows::{self, InterventionRow, ListedRow};
 use crate::admin::rollups::TALLIES_MAX;
+use crate::text::Text;
 use crate::{
-    Extent, Intervention, Listed, MessageDetail, MessageStatus, OutboxRecords, Period, Scanned, Search, StoreError,
-    Tallies, Tally,
+    AttemptLog, Extent, Intervention, Listed, MessageDetail, MessageStatus, OutboxRecords, Period, Scanned, Search,
+    StoreError, Tallies, Tally,
 };
 
 #[async_trait]
@@ -47,6 +48,12 @@ impl<D: Database> OutboxRecords for D {
 
     async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, StoreError> {
         record_rows::checkpoint(self.rows(query!(self.sql().checkpoint, id)).await)
+    }
+
+    async fn attempt_logs(&self, id: MessageId) -> Result<Vec<AttemptLog>, StoreError> {
+        let rows: Vec<(Text,)> = self.rows(query!(self.sql().history, id)).await?;
+        // An application may have written anything into the column.
+        Ok(rows.first().and_then(|(history,)| serde_json::from_str(&history.0).ok()).unwrap_or_default())
     }
 
     async fn take_back(&self, ids: &[MessageId]) -> Result<u64, StoreError> {

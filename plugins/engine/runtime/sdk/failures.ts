@@ -68,8 +68,25 @@ function retried(reason: unknown, afterMs: unknown): ContractFailure {
   return { tag: 'retry', val: { reason: textOf(reason), afterMs: isDelay ? Math.ceil(afterMs) : undefined } };
 }
 
+/** Describes the chain of an error's causes, except those that its message already quotes. */
+export function causesOf(error: Error): string {
+  let text = '';
+  const seen = new Set<unknown>([error]);
+  for (
+    let cause = error.cause;
+    cause !== undefined && !seen.has(cause) && seen.size <= CAUSES_MAX;
+    cause = fieldsOf(cause)['cause']
+  ) {
+    seen.add(cause);
+    const message = typeof cause === 'object' ? fieldsOf(cause)['message'] : cause;
+    if (typeof message !== 'string' || `${error.message}${text}`.includes(message)) continue;
+    text += `; caused by ${cause instanceof Error && !(cause instanceof Failure) ? `${cause.name}: ` : ''}${message}`;
+  }
+  return text;
+}
+
 function textOf(reason: unknown): string {
-  const text = reason instanceof Error ? `${reason.name}: ${reason.message}` : String(reason);
+  const text = reason instanceof Error ? `${reason.name}: ${reason.message}${causesOf(reason)}` : String(reason);
   return text.slice(0, REASON_LENGTH_MAX).toWellFormed();
 }
 

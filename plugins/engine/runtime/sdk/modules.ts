@@ -1,6 +1,7 @@
 // The modules that a handler can import: the SDK, and the interfaces of the contract.
-import { host, requireMessage, requireRelay } from '../host.ts';
+import { host, requireMessage, requireRelay, state } from '../host.ts';
 import { outboxd } from './outboxd.ts';
+import { requireKey } from './secrets.ts';
 
 type Functions = Record<string, (...values: never[]) => unknown>;
 
@@ -8,18 +9,27 @@ export function declareModules(): void {
   const { maxAttempts, deadlineMs, stepKey, traceparent, outbox, pauseKey, save, saved, hmacSha256, ed25519 } = host;
   const interfaces: Record<string, Functions> = {
     context: { maxAttempts, deadlineMs, idempotencyKey: stepKey, traceparent, outbox, pauseKey, save, saved },
-    secrets: { hmacSha256, ed25519 },
+    secrets: { hmacSha256: signing(hmacSha256), ed25519: signing(ed25519), sign: signing(host.sign) },
     http: { send: host.sendRequest },
     brokers: { send: host.sendToBroker, sendAll: host.sendAllToBroker, protocolOf: host.protocolOf },
     outbox: { publish: host.publish },
   };
   for (const [name, functions] of Object.entries(interfaces)) {
     const exports = guarded(functions, requireMessage);
-    for (const version of ['1.0.0', '1.1.0', '1.2.0']) declare(`outboxd:plugin/${name}@${version}`, exports);
+    for (const version of ['1.0.0', '1.1.0', '1.2.0', '1.3.0']) declare(`outboxd:plugin/${name}@${version}`, exports);
   }
   declare('wasi:config/store@0.2.0-rc.1', guarded({ get: host.setting, getAll: host.settings }, requireRelay));
   declare('wasi:logging/logging@0.1.0-draft', { log: host.log });
   declare('outboxd', outboxd);
+  // For the polyfills of a project's bundler.
+  declare('outboxd:engine', { digest: host.digest, requireKey });
+}
+
+function signing(native: Functions[string]): Functions[string] {
+  return (...values) => {
+    state.hasSecrets = true;
+    return native(...values);
+  };
 }
 
 function guarded(functions: Functions, guard: (what: string) => unknown): Functions {

@@ -6,6 +6,7 @@ import { randomUUID } from '../web/crypto.ts';
 import { cancel, noResponse, retry } from './failures.ts';
 import { JSON_TYPE, pairsOf, publish, save, saved, sendAllToBroker, sendToBroker, stringify } from './messages.ts';
 import { exchange, headerOf, idempotencyKey, retryAfterMs } from './requests.ts';
+import { readSecret, secret, signJwt } from './secrets.ts';
 
 function jsonOf(message: Message): unknown {
   try {
@@ -25,10 +26,6 @@ function setting(name: string): string {
 function outboxName(): string | undefined {
   requireMessage('outboxName()');
   return host.outbox();
-}
-
-function secret(name: string): string {
-  return `{{secret:${name}}}`;
 }
 
 function log(text: unknown): void {
@@ -52,9 +49,17 @@ function request(method: string, url: string | URL, headers?: Headers, body: str
 function send(method: string, url: string | URL, headers: [string, string][], body: string | Uint8Array): Answer {
   const content = typeof body === 'string' ? body : bytesOf(body);
   try {
-    const response = exchange({ method, url: String(url), headers, body: content });
+    const response = exchange(method, String(url), headers, content);
     const pairs = host.unpackHeaders(response[1]);
-    return { status: response[0], headers: pairs, text: decode(response[2]), retryAfterMs: retryAfterMs(pairs) };
+    const answer = { status: response[0], headers: pairs, text: decode(response[2]), retryAfterMs: retryAfterMs(pairs) };
+    const whyUnreadable = response[3];
+    // The start of an error's text still explains its status.
+    if (whyUnreadable === undefined || answer.status >= 300) return answer;
+    return Object.defineProperty(answer, 'text', {
+      get() {
+        throw retry(whyUnreadable);
+      },
+    });
   } catch (error) {
     throw noResponse(error);
   }
@@ -69,6 +74,7 @@ export const outboxd: typeof import('outboxd') = {
   outboxName,
   post,
   publish,
+  readSecret,
   request,
   retry,
   save,
@@ -77,5 +83,6 @@ export const outboxd: typeof import('outboxd') = {
   sendAllToBroker,
   sendToBroker,
   setting,
+  signJwt,
   uuid: randomUUID,
 };

@@ -9,12 +9,20 @@ export interface Outgoing {
   url: string;
   headers: Pairs | PackedHeaders;
   body: Uint8Array | string;
+  /** Replaces the next default idempotency key. */
+  key?: string;
 }
 
-/** Sends one request with the default headers. A header that the handler sets replaces the default. */
-export function exchange({ method, url, headers, body }: Outgoing, timeoutMs?: number): Exchanged {
+/** Sends one request with the default headers, and waits for it. A header that the handler sets replaces the default. */
+export function exchange(method: string, url: string, headers: Pairs, body: Uint8Array | string): Exchanged {
   requireMessage('sending a request');
-  return host.exchange(method, url, headers, typeof body === 'string' ? body.toWellFormed() : body, timeoutMs);
+  return host.exchange(method, url, headers, typeof body === 'string' ? body.toWellFormed() : body);
+}
+
+/** The same without waiting. Returns the request's ID. */
+export function start({ method, url, headers, body, key }: Outgoing, timeoutMs: number | undefined): number {
+  requireMessage('sending a request');
+  return host.startRequest(method, url, headers, typeof body === 'string' ? body.toWellFormed() : body, timeoutMs, key);
 }
 
 /** A version 5 UUID of `name` in the namespace of the message's ID. Every SDK computes the same. */

@@ -2,7 +2,7 @@
 import { now, startTimer } from '../event_loop.ts';
 import { Event, EventTarget } from './events.ts';
 
-/** A request blocks the event loop, so `fetch` passes a signal's timeout to the host and expires the signal itself. */
+/** `fetch` passes a signal's timeout to the host, which then still returns a status that has arrived without its body. */
 interface Deadline {
   dueMs: number;
   expire(): void;

@@ -1,13 +1,39 @@
 // `console`, which writes to the relay's log.
+import { now } from '../event_loop.ts';
 import type { Level } from '../host.ts';
 import { host } from '../host.ts';
+import { causesOf } from '../sdk/failures.ts';
 
 const to =
   (level: Level) =>
   (...values: unknown[]): void =>
     host.log(level, '', formatted(values));
 
+const startedMs = new Map<string, number>();
+const counts = new Map<string, number>();
+
+function timeLog(label = 'default', ...values: unknown[]): void {
+  const start = startedMs.get(label);
+  if (start === undefined) to('warn')(`No such label '${label}' for console.timeLog()`);
+  else to('info')('%s: %sms', label, now() - start, ...values);
+}
+
 export const console = {
+  clear: (): void => {},
+  count(label = 'default'): void {
+    counts.set(label, (counts.get(label) ?? 0) + 1);
+    to('info')('%s: %s', label, counts.get(label));
+  },
+  countReset: (label = 'default'): void => void counts.delete(label),
+  dirxml: to('info'),
+  groupCollapsed: to('info'),
+  time: (label = 'default'): void => void startedMs.set(label, now()),
+  timeEnd(label = 'default'): void {
+    timeLog(label);
+    startedMs.delete(label);
+  },
+  timeLog,
+  timeStamp: (): void => {},
   debug: to('debug'),
   dir: to('info'),
   error: to('error'),
@@ -37,7 +63,8 @@ function formatted(values: unknown[]): string {
 }
 
 function shown(value: unknown): string {
-  if (typeof value !== 'object' || value instanceof Error || value instanceof RegExp) return String(value);
+  if (value instanceof Error) return `${value}${causesOf(value)}`;
+  if (typeof value !== 'object' || value instanceof RegExp) return String(value);
   try {
     return JSON.stringify(value, (_, inner: unknown) => plain(inner));
   } catch {

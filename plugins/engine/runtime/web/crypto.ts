@@ -1,7 +1,8 @@
 // `crypto`: random values, and digests and HMAC in `subtle`.
 import { host, requireRelay } from '../host.ts';
+import { requireKey } from '../sdk/secrets.ts';
 import type { BufferSource } from './bytes.ts';
-import { bytesOf, concat, decode, uuidOf } from './bytes.ts';
+import { bytesOf, concat, uuidOf } from './bytes.ts';
 
 type Algorithm = string | { name: string; hash?: Algorithm };
 
@@ -49,9 +50,7 @@ const subtle = {
     const hash = hashOf((algorithm as { hash: Algorithm }).hash);
     const bytes =
       format === 'raw' ? bytesOf(data).slice() : Uint8Array.fromBase64((data as { k: string }).k, { alphabet: 'base64url' });
-    if (/^\{\{secret:[^}]*\}\}$/.test(decode(bytes))) {
-      throw new TypeError('the key is a placeholder, not the secret: sign with hmacSha256 from "outboxd:plugin/secrets@1.1.0"');
-    }
+    requireKey(bytes);
     const details = { name: 'HMAC', hash: { name: hash }, length: bytes.length * 8 };
     const key = Object.assign(new CryptoKey(), { algorithm: details, extractable, usages: [...usages] });
     keyBytes.set(key, bytes);
@@ -100,5 +99,8 @@ function requireHmac(algorithm: Algorithm): void {
 }
 
 function unsupported(what: string): DOMException {
-  return new DOMException(`crypto.subtle does not support ${what}, only SHA-1, SHA-2 and HMAC`, 'NotSupportedError');
+  return new DOMException(
+    `crypto.subtle does not support ${what}, only SHA-1, SHA-2 and HMAC; to sign a token, use signJwt`,
+    'NotSupportedError',
+  );
 }

@@ -1,14 +1,12 @@
-// Request, Response and `fetch`. Redirects are not followed, because the manifest grants hosts one by one.
-import { now } from '../event_loop.ts';
+// Request, Response and `fetch`.
 import type { Exchanged, PackedHeaders } from '../host.ts';
 import { host } from '../host.ts';
-import { noResponse, tagOf } from '../sdk/failures.ts';
 import type { Outgoing } from '../sdk/requests.ts';
-import { exchange } from '../sdk/requests.ts';
-import { AbortSignal, deadlines } from './abort.ts';
+import { AbortSignal } from './abort.ts';
 import type { Content } from './body.ts';
 import { Body, contentOf, setContent, share, TEXT_TYPE, take } from './body.ts';
 import { fromHost, Headers, pairsOf } from './headers.ts';
+import { failed, follow, REDIRECTS, send } from './transport.ts';
 import { invalidUrl } from './url.ts';
 
 /** Options that only matter in a browser, with their defaults. Libraries test for them and read them back. */
@@ -38,11 +36,12 @@ interface ResponseInit {
 
 const NO_BYTES = new Uint8Array();
 const WITHOUT_BODY = [204, 205, 304];
-const REDIRECTS = [301, 302, 303, 307, 308];
 
 /** Returns the signal that a request was given, without creating one. */
 let signalOf: (request: Request) => AbortSignal | undefined;
-let received: (status: number, headers: Headers | PackedHeaders, body: Content, url: string) => Response;
+/** Returns the `redirect` that a request was given, without the standard's default. */
+let redirectOf: (request: Request) => string | undefined;
+let received: (status: number, headers: Headers | PackedHeaders, body: Content, url: string, isRedirected?: boolean) => Response;
 
 export class Request extends Body {
   readonly #url: string;
@@ -54,6 +53,7 @@ export class Request extends Body {
 
   static {
     signalOf = (request) => request.#signal;
+    redirectOf = (request) => request.#options.redirect;
     for (const [name, standard] of Object.entries(BROWSER_OPTIONS)) {
       Object.defineProperty(this.prototype, name, {
         configurable: true,
@@ -116,15 +116,17 @@ export class Response extends Body {
   #status = 200;
   #statusText = '';
   #url = '';
+  #isRedirected = false;
   /** Many handlers never read the headers, so those from the host are converted at first use. */
   #headers: Headers | PackedHeaders = '';
 
   static {
-    received = (status, headers, body, url) => {
+    received = (status, headers, body, url, isRedirected = false) => {
       const response = new Response();
       response.#status = status;
       response.#headers = headers;
       response.#url = url;
+      response.#isRedirected = isRedirected;
       setContent(response, body);
       return response;
     };
@@ -175,7 +177,7 @@ export class Response extends Body {
   }
 
   get redirected(): boolean {
-    return false;
+    return this.#isRedirected;
   }
 
   get type(): string {
@@ -189,48 +191,40 @@ export class Response extends Body {
   }
 
   clone(): Response {
-    const copy = received(this.#status, fromHost([...this.headers]), share(this), this.#url);
+    const copy = received(this.#status, fromHost([...this.headers]), share(this), this.#url, this.#isRedirected);
     copy.#statusText = this.#statusText;
     return copy;
   }
 }
 
 export async function fetch(input: unknown, init?: RequestInit): Promise<Response> {
-  let outgoing = plainRequest(input, init);
-  let request: Request | undefined;
-  if (!outgoing) {
-    request = new Request(input, init);
-    const content = take(request);
-    const body = typeof content === 'function' ? await content() : (content ?? NO_BYTES);
-    // The host does not decompress responses.
-    request.headers.delete('accept-encoding');
-    outgoing = { method: request.method, url: request.url, headers: pairsOf(request.headers), body };
-  }
+  const plain = plainRequest(input, init);
+  if (plain) return responseOf(plain, await send(plain, init?.signal ?? undefined), false);
 
-  const signal = request ? signalOf(request) : (init?.signal ?? undefined);
-  const deadline = signal && deadlines.get(signal);
-  const timeoutMs = deadline && Math.ceil(deadline.dueMs - now());
-  if (deadline && (timeoutMs as number) <= 0) deadline.expire();
-  if (signal?.aborted) throw signal.reason;
-
-  let response: Exchanged;
-  try {
-    response = exchange(outgoing, timeoutMs);
-  } catch (error) {
-    // If the handler does not catch the error, its cause makes it a retry.
-    const cause = noResponse(error);
-    if (deadline && tagOf(error) === 'timeout' && deadline.dueMs - now() < 1) {
-      deadline.expire();
-      throw Object.assign(signal.reason as object, { cause });
-    }
-    throw new TypeError(`fetch failed: ${cause.message}`, { cause });
+  const request = new Request(input, init);
+  const content = take(request);
+  const body = typeof content === 'function' ? await content() : (content ?? NO_BYTES);
+  // A library may ask for an encoding that the engine lacks.
+  request.headers.delete('accept-encoding');
+  const outgoing = { method: request.method, url: request.url, headers: pairsOf(request.headers), body };
+  // Unlike in the standard, following is not the default: a redirect to a login page would pass for a delivery.
+  if (redirectOf(request) === 'follow') {
+    const [last, response] = await follow(outgoing, signalOf(request));
+    return responseOf(last, response, last.url !== outgoing.url);
   }
+  const response = await send(outgoing, signalOf(request));
+  if (redirectOf(request) === 'error' && REDIRECTS.includes(response[0])) {
+    throw new TypeError(`fetch failed: the response is a redirect (HTTP ${response[0]})`);
+  }
+  return responseOf(outgoing, response, false);
+}
+
+function responseOf({ method, url }: Outgoing, response: Exchanged, isRedirected: boolean): Response {
   const status = response[0];
-  if (status >= 300 && REDIRECTS.includes(status) && (request ?? init)?.redirect === 'error') {
-    throw new TypeError(`fetch failed: the response is a redirect (HTTP ${status})`);
-  }
-  const hasBody = outgoing.method !== 'HEAD' && !WITHOUT_BODY.includes(status);
-  return received(status, response[1], hasBody ? response[2] : null, outgoing.url);
+  const whyUnreadable = response[3];
+  const hasBody = method !== 'HEAD' && !WITHOUT_BODY.includes(status);
+  const body = whyUnreadable === undefined ? response[2] : () => Promise.reject(failed(whyUnreadable));
+  return received(status, response[1], hasBody ? body : null, url, isRedirected);
 }
 
 /**
@@ -239,6 +233,7 @@ export async function fetch(input: unknown, init?: RequestInit): Promise<Respons
  */
 function plainRequest(input: unknown, init?: RequestInit): Outgoing | undefined {
   if (input instanceof Request || init instanceof Request) return undefined;
+  if (init?.redirect === 'follow' || init?.redirect === 'error') return undefined;
   const method = String(init?.method ?? 'GET').toUpperCase();
   const headers = init?.headers ?? {};
   const body = init?.body ?? NO_BYTES;
@@ -249,10 +244,11 @@ function plainRequest(input: unknown, init?: RequestInit): Outgoing | undefined 
   return packed === undefined ? undefined : { method, url: urlOf(input), headers: packed, body };
 }
 
-/** A URL with a secret's placeholder stays as it is: parsing would escape the braces, and the secret may be the whole URL. */
+/** A URL that starts with a secret's placeholder can't be parsed, and parsing would escape the braces of `{{secret:NAME}}`. */
 function urlOf(input: unknown): string {
-  const text = `${input}`;
-  const url = text.includes('{{secret:') ? text : host.normalizeUrl(text.toWellFormed());
+  const text = `${input}`.toWellFormed();
+  const at = host.findPlaceholder(text);
+  const url = at === 0 || (at !== undefined && text.includes('{{')) ? text : host.normalizeUrl(text);
   if (url === undefined) throw invalidUrl(text);
   return url;
 }

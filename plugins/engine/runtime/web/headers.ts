@@ -64,11 +64,15 @@ export class Headers {
   }
 
   forEach(callback: (value: string, name: string, headers: Headers) => void, self?: unknown): void {
-    for (const [name, value] of this.entries()) callback.call(self, value, name, this);
+    for (const [name, value] of this.#sorted()) callback.call(self, value, name, this);
   }
 
-  /** Sorted by name. Each `set-cookie` is an entry of its own. */
   entries(): IteratorObject<[string, string]> {
+    return this.#sorted();
+  }
+
+  /** Each `set-cookie` is an entry of its own. */
+  #sorted(): IteratorObject<[string, string]> {
     const pairs: Pairs = [];
     for (const name of [...this.#values.keys()].sort()) {
       const values = this.#values.get(name) as string[];
@@ -78,15 +82,15 @@ export class Headers {
   }
 
   keys(): IteratorObject<string> {
-    return this.entries().map(([name]) => name);
+    return this.#sorted().map(([name]) => name);
   }
 
   values(): IteratorObject<string> {
-    return this.entries().map(([, value]) => value);
+    return this.#sorted().map(([, value]) => value);
   }
 
   [Symbol.iterator](): IteratorObject<[string, string]> {
-    return this.entries();
+    return this.#sorted();
   }
 
   #add(name: string, value: string): void {

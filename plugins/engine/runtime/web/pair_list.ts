@@ -31,25 +31,29 @@ export abstract class PairList<Value> {
   }
 
   forEach(callback: (value: Value, name: string, list: this) => void, self?: unknown): void {
-    for (const [name, value] of this.entries()) callback.call(self, value, name, this);
+    for (const [name, value] of entriesOf(this)) callback.call(self, value, name, this);
   }
 
-  /** Sees changes that are made during the iteration. */
-  *entries(): Generator<[string, Value]> {
-    for (let at = 0; at < this[PAIRS].length; at += 1) yield [...(this[PAIRS][at] as [string, Value])];
+  entries(): Generator<[string, Value]> {
+    return entriesOf(this);
   }
 
   *keys(): Generator<string> {
-    for (const [name] of this.entries()) yield name;
+    for (const [name] of entriesOf(this)) yield name;
   }
 
   *values(): Generator<Value> {
-    for (const [, value] of this.entries()) yield value;
+    for (const [, value] of entriesOf(this)) yield value;
   }
 
   [Symbol.iterator](): Generator<[string, Value]> {
-    return this.entries();
+    return entriesOf(this);
   }
+}
+
+/** Sees changes that are made during the iteration. It is not a method, since a subclass may build `entries` on `keys`. */
+function* entriesOf<Value>(list: PairList<Value>): Generator<[string, Value]> {
+  for (let at = 0; at < list[PAIRS].length; at += 1) yield [...(list[PAIRS][at] as [string, Value])];
 }
 
 export function appendPair<Value>(list: PairList<Value>, name: unknown, value: Value): void {

@@ -16,13 +16,22 @@ type StreamClass = new (source: object, strategy: object) => Stream;
 /** Returns a stream that calls `read` at its first read. */
 export function streamOf(read: () => Promise<Uint8Array>, cancel?: () => void): Stream {
   const { ReadableStream } = globalThis as { ReadableStream?: StreamClass };
-  if (!ReadableStream) throw new TypeError('streams are unavailable: read the body with text(), json() or bytes()');
+  if (!ReadableStream) return onlyCancellable(cancel);
   const pull = async (controller: Controller): Promise<void> => {
     const bytes = await read();
     if (bytes.length > 0) controller.enqueue(bytes);
     controller.close();
   };
   return new ReadableStream({ pull, cancel }, { highWaterMark: 0 });
+}
+
+/** Code that doesn't need a response's body cancels it, to free the connection. */
+function onlyCancellable(cancel?: () => void): Stream {
+  const fail = (): never => {
+    throw new TypeError('streams are unavailable: read the body with text(), json() or bytes()');
+  };
+  const readers = { getReader: fail, pipeThrough: fail, pipeTo: fail, tee: fail, values: fail, [Symbol.asyncIterator]: fail };
+  return Object.assign({ locked: false, cancel: async () => cancel?.() }, readers);
 }
 
 export function isStream(value: object): value is Stream | AsyncIterable<unknown> {

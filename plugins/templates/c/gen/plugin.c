@@ -3,59 +3,77 @@
 #include <stdlib.h>
 #include <string.h>
 
-// Imported Functions from `outboxd:plugin/context@1.2.0`
+// Imported Functions from `outboxd:plugin/context@1.3.0`
 
-__attribute__((__import_module__("outboxd:plugin/context@1.2.0"), __import_name__("max-attempts")))
+__attribute__((__import_module__("outboxd:plugin/context@1.3.0"), __import_name__("max-attempts")))
 extern void __wasm_import_outboxd_plugin_context_max_attempts(uint8_t *);
 
-__attribute__((__import_module__("outboxd:plugin/context@1.2.0"), __import_name__("deadline-ms")))
+__attribute__((__import_module__("outboxd:plugin/context@1.3.0"), __import_name__("deadline-ms")))
 extern int64_t __wasm_import_outboxd_plugin_context_deadline_ms(void);
 
-__attribute__((__import_module__("outboxd:plugin/context@1.2.0"), __import_name__("idempotency-key")))
+__attribute__((__import_module__("outboxd:plugin/context@1.3.0"), __import_name__("idempotency-key")))
 extern void __wasm_import_outboxd_plugin_context_idempotency_key(uint8_t *);
 
-__attribute__((__import_module__("outboxd:plugin/context@1.2.0"), __import_name__("traceparent")))
+__attribute__((__import_module__("outboxd:plugin/context@1.3.0"), __import_name__("traceparent")))
 extern void __wasm_import_outboxd_plugin_context_traceparent(uint8_t *);
 
-__attribute__((__import_module__("outboxd:plugin/context@1.2.0"), __import_name__("pause-key")))
+__attribute__((__import_module__("outboxd:plugin/context@1.3.0"), __import_name__("pause-key")))
 extern void __wasm_import_outboxd_plugin_context_pause_key(int64_t);
 
-__attribute__((__import_module__("outboxd:plugin/context@1.2.0"), __import_name__("save")))
+__attribute__((__import_module__("outboxd:plugin/context@1.3.0"), __import_name__("save")))
 extern void __wasm_import_outboxd_plugin_context_save(uint8_t *, size_t);
 
-__attribute__((__import_module__("outboxd:plugin/context@1.2.0"), __import_name__("saved")))
+__attribute__((__import_module__("outboxd:plugin/context@1.3.0"), __import_name__("saved")))
 extern void __wasm_import_outboxd_plugin_context_saved(uint8_t *);
 
-__attribute__((__import_module__("outboxd:plugin/context@1.2.0"), __import_name__("outbox")))
+__attribute__((__import_module__("outboxd:plugin/context@1.3.0"), __import_name__("outbox")))
 extern void __wasm_import_outboxd_plugin_context_outbox(uint8_t *);
 
-// Imported Functions from `outboxd:plugin/secrets@1.2.0`
+// Imported Functions from `outboxd:plugin/secrets@1.3.0`
 
-__attribute__((__import_module__("outboxd:plugin/secrets@1.2.0"), __import_name__("hmac-sha256")))
+__attribute__((__import_module__("outboxd:plugin/secrets@1.3.0"), __import_name__("hmac-sha256")))
 extern void __wasm_import_outboxd_plugin_secrets_hmac_sha256(uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
 
-__attribute__((__import_module__("outboxd:plugin/secrets@1.2.0"), __import_name__("ed25519")))
+__attribute__((__import_module__("outboxd:plugin/secrets@1.3.0"), __import_name__("ed25519")))
 extern void __wasm_import_outboxd_plugin_secrets_ed25519(uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
 
-// Imported Functions from `outboxd:plugin/http@1.2.0`
+__attribute__((__import_module__("outboxd:plugin/secrets@1.3.0"), __import_name__("sign")))
+extern void __wasm_import_outboxd_plugin_secrets_sign(uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
 
-__attribute__((__import_module__("outboxd:plugin/http@1.2.0"), __import_name__("send")))
+__attribute__((__import_module__("outboxd:plugin/secrets@1.3.0"), __import_name__("read")))
+extern void __wasm_import_outboxd_plugin_secrets_read(uint8_t *, size_t, uint8_t *);
+
+__attribute__((__import_module__("outboxd:plugin/secrets@1.3.0"), __import_name__("set-marker")))
+extern void __wasm_import_outboxd_plugin_secrets_set_marker(uint8_t *, size_t);
+
+// Imported Functions from `outboxd:plugin/http@1.3.0`
+
+__attribute__((__import_module__("outboxd:plugin/http@1.3.0"), __import_name__("send")))
 extern void __wasm_import_outboxd_plugin_http_send(uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, int32_t, int64_t, uint8_t *);
 
-// Imported Functions from `outboxd:plugin/brokers@1.2.0`
+__attribute__((__import_module__("outboxd:plugin/http@1.3.0"), __import_name__("start")))
+extern int32_t __wasm_import_outboxd_plugin_http_start(uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, int32_t, int64_t);
 
-__attribute__((__import_module__("outboxd:plugin/brokers@1.2.0"), __import_name__("send")))
+__attribute__((__import_module__("outboxd:plugin/http@1.3.0"), __import_name__("wait")))
+extern void __wasm_import_outboxd_plugin_http_wait(int32_t, int64_t, uint8_t *);
+
+__attribute__((__import_module__("outboxd:plugin/http@1.3.0"), __import_name__("abort")))
+extern void __wasm_import_outboxd_plugin_http_abort(int32_t);
+
+// Imported Functions from `outboxd:plugin/brokers@1.3.0`
+
+__attribute__((__import_module__("outboxd:plugin/brokers@1.3.0"), __import_name__("send")))
 extern void __wasm_import_outboxd_plugin_brokers_send(uint8_t *, size_t, uint8_t *, size_t, int32_t, uint8_t *, size_t, int32_t, uint8_t *, size_t, uint8_t *, size_t, int32_t, uint8_t *, size_t, uint8_t *);
 
-__attribute__((__import_module__("outboxd:plugin/brokers@1.2.0"), __import_name__("send-all")))
+__attribute__((__import_module__("outboxd:plugin/brokers@1.3.0"), __import_name__("send-all")))
 extern void __wasm_import_outboxd_plugin_brokers_send_all(uint8_t *, size_t, uint8_t *, size_t, uint8_t *);
 
-__attribute__((__import_module__("outboxd:plugin/brokers@1.2.0"), __import_name__("protocol-of")))
+__attribute__((__import_module__("outboxd:plugin/brokers@1.3.0"), __import_name__("protocol-of")))
 extern void __wasm_import_outboxd_plugin_brokers_protocol_of(uint8_t *, size_t, uint8_t *);
 
-// Imported Functions from `outboxd:plugin/outbox@1.2.0`
+// Imported Functions from `outboxd:plugin/outbox@1.3.0`
 
-__attribute__((__import_module__("outboxd:plugin/outbox@1.2.0"), __import_name__("publish")))
+__attribute__((__import_module__("outboxd:plugin/outbox@1.3.0"), __import_name__("publish")))
 extern void __wasm_import_outboxd_plugin_outbox_publish(uint8_t *, size_t, int32_t, uint8_t *, size_t, uint8_t *, size_t, uint8_t *, size_t, int64_t);
 
 // Imported Functions from `wasi:config/store@0.2.0-rc.1`
@@ -71,9 +89,9 @@ extern void __wasm_import_wasi_config_store_get_all(uint8_t *);
 __attribute__((__import_module__("wasi:logging/logging@0.1.0-draft"), __import_name__("log")))
 extern void __wasm_import_wasi_logging_logging_log(int32_t, uint8_t *, size_t, uint8_t *, size_t);
 
-// Exported Functions from `outboxd:plugin/handler@1.2.0`
+// Exported Functions from `outboxd:plugin/handler@1.3.0`
 
-__attribute__((__weak__, __export_name__("cabi_post_outboxd:plugin/handler@1.2.0#handle")))
+__attribute__((__weak__, __export_name__("cabi_post_outboxd:plugin/handler@1.3.0#handle")))
 void __wasm_export_exports_outboxd_plugin_handler_handle_post_return(uint8_t * arg0) {
   switch ((int32_t) (int32_t) *((uint8_t*) (arg0 + 0))) {
     case 0: {
@@ -149,6 +167,22 @@ void outboxd_plugin_secrets_result_list_u8_sign_error_free(outboxd_plugin_secret
   }
 }
 
+void outboxd_plugin_secrets_result_list_u8_string_free(outboxd_plugin_secrets_result_list_u8_string_t *ptr) {
+  if (!ptr->is_err) {
+    plugin_list_u8_free(&ptr->val.ok);
+  } else {
+    plugin_string_free(&ptr->val.err);
+  }
+}
+
+void outboxd_plugin_secrets_result_string_string_free(outboxd_plugin_secrets_result_string_string_t *ptr) {
+  if (!ptr->is_err) {
+    plugin_string_free(&ptr->val.ok);
+  } else {
+    plugin_string_free(&ptr->val.err);
+  }
+}
+
 void plugin_tuple2_string_string_free(plugin_tuple2_string_string_t *ptr) {
   plugin_string_free(&ptr->f0);
   plugin_string_free(&ptr->f1);
@@ -201,6 +235,16 @@ void outboxd_plugin_http_result_response_http_error_free(outboxd_plugin_http_res
     outboxd_plugin_http_response_free(&ptr->val.ok);
   } else {
     outboxd_plugin_http_http_error_free(&ptr->val.err);
+  }
+}
+
+void outboxd_plugin_http_tuple2_u32_result_response_http_error_free(outboxd_plugin_http_tuple2_u32_result_response_http_error_t *ptr) {
+  outboxd_plugin_http_result_response_http_error_free(&ptr->f1);
+}
+
+void outboxd_plugin_http_option_tuple2_u32_result_response_http_error_free(outboxd_plugin_http_option_tuple2_u32_result_response_http_error_t *ptr) {
+  if (ptr->is_some) {
+    outboxd_plugin_http_tuple2_u32_result_response_http_error_free(&ptr->val);
   }
 }
 
@@ -528,6 +572,64 @@ bool outboxd_plugin_secrets_ed25519(plugin_string_t *secret, plugin_list_u8_t *d
   }
 }
 
+bool outboxd_plugin_secrets_sign(plugin_string_t *secret, plugin_string_t *algorithm, plugin_list_u8_t *data, plugin_list_u8_t *ret, plugin_string_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(3*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_outboxd_plugin_secrets_sign((uint8_t *) (*secret).ptr, (*secret).len, (uint8_t *) (*algorithm).ptr, (*algorithm).len, (uint8_t *) (*data).ptr, (*data).len, ptr);
+  outboxd_plugin_secrets_result_list_u8_string_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (plugin_list_u8_t) { (uint8_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool outboxd_plugin_secrets_read(plugin_string_t *secret, plugin_string_t *ret, plugin_string_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(3*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_outboxd_plugin_secrets_read((uint8_t *) (*secret).ptr, (*secret).len, ptr);
+  outboxd_plugin_secrets_result_string_string_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+void outboxd_plugin_secrets_set_marker(plugin_string_t *marker) {
+  __wasm_import_outboxd_plugin_secrets_set_marker((uint8_t *) (*marker).ptr, (*marker).len);
+}
+
 bool outboxd_plugin_http_send(outboxd_plugin_http_request_t *request, outboxd_plugin_http_response_t *ret, outboxd_plugin_http_http_error_t *err) {
   __attribute__((__aligned__(sizeof(void*))))
   uint8_t ret_area[(6*sizeof(void*))];
@@ -595,6 +697,109 @@ bool outboxd_plugin_http_send(outboxd_plugin_http_request_t *request, outboxd_pl
     *err = result.val.err;
     return 0;
   }
+}
+
+uint32_t outboxd_plugin_http_start(outboxd_plugin_http_request_t *request) {
+  int32_t option;
+  int64_t option1;
+  if (((*request).timeout_ms).is_some) {
+    const uint64_t *payload0 = &((*request).timeout_ms).val;
+    option = 1;
+    option1 = (int64_t) (*payload0);
+  } else {
+    option = 0;
+    option1 = 0;
+  }
+  int32_t ret = __wasm_import_outboxd_plugin_http_start((uint8_t *) ((*request).method).ptr, ((*request).method).len, (uint8_t *) ((*request).url).ptr, ((*request).url).len, (uint8_t *) ((*request).headers).ptr, ((*request).headers).len, (uint8_t *) ((*request).body).ptr, ((*request).body).len, option, option1);
+  return (uint32_t) (ret);
+}
+
+bool outboxd_plugin_http_wait(uint64_t *maybe_timeout_ms, outboxd_plugin_http_tuple2_u32_result_response_http_error_t *ret) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(8*sizeof(void*))];
+  plugin_option_u64_t timeout_ms;
+  timeout_ms.is_some = maybe_timeout_ms != NULL;if (maybe_timeout_ms) {
+    timeout_ms.val = *maybe_timeout_ms;
+  }
+  int32_t option;
+  int64_t option1;
+  if ((timeout_ms).is_some) {
+    const uint64_t *payload0 = &(timeout_ms).val;
+    option = 1;
+    option1 = (int64_t) (*payload0);
+  } else {
+    option = 0;
+    option1 = 0;
+  }
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_outboxd_plugin_http_wait(option, option1, ptr);
+  outboxd_plugin_http_option_tuple2_u32_result_response_http_error_t option2;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      option2.is_some = false;
+      break;
+    }
+    case 1: {
+      option2.is_some = true;
+      outboxd_plugin_http_result_response_http_error_t result;
+      switch ((int32_t) *((uint8_t*) (ptr + (2*sizeof(void*))))) {
+        case 0: {
+          result.is_err = false;
+          result.val.ok = (outboxd_plugin_http_response_t) {
+            (uint16_t) (uint16_t) ((int32_t) *((uint16_t*) (ptr + (3*sizeof(void*))))),
+            (plugin_list_tuple2_string_string_t) (plugin_list_tuple2_string_string_t) { (plugin_tuple2_string_string_t*)(*((uint8_t **) (ptr + (4*sizeof(void*))))), (*((size_t*) (ptr + (5*sizeof(void*))))) },
+            (plugin_list_u8_t) (plugin_list_u8_t) { (uint8_t*)(*((uint8_t **) (ptr + (6*sizeof(void*))))), (*((size_t*) (ptr + (7*sizeof(void*))))) },
+          };
+          break;
+        }
+        case 1: {
+          result.is_err = true;
+          outboxd_plugin_http_http_error_t variant;
+          variant.tag = (int32_t) *((uint8_t*) (ptr + (3*sizeof(void*))));
+          switch ((int32_t) variant.tag) {
+            case 0: {
+              variant.val.denied = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (4*sizeof(void*))))), (*((size_t*) (ptr + (5*sizeof(void*))))) };
+              break;
+            }
+            case 1: {
+              break;
+            }
+            case 2: {
+              break;
+            }
+            case 3: {
+              break;
+            }
+            case 4: {
+              break;
+            }
+            case 5: {
+              break;
+            }
+            case 6: {
+              variant.val.protocol = (plugin_string_t) { (uint8_t*)(*((uint8_t **) (ptr + (4*sizeof(void*))))), (*((size_t*) (ptr + (5*sizeof(void*))))) };
+              break;
+            }
+          }
+
+          result.val.err = variant;
+          break;
+        }
+      }
+
+      option2.val = (outboxd_plugin_http_tuple2_u32_result_response_http_error_t) {
+        (uint32_t) (uint32_t) (*((int32_t*) (ptr + sizeof(void*)))),
+        (outboxd_plugin_http_result_response_http_error_t) result,
+      };
+      break;
+    }
+  }
+  *ret = option2.val;
+  return option2.is_some;
+}
+
+void outboxd_plugin_http_abort(uint32_t id) {
+  __wasm_import_outboxd_plugin_http_abort((int32_t) (id));
 }
 
 bool outboxd_plugin_brokers_send(plugin_string_t *broker, outboxd_plugin_brokers_outgoing_t *message, outboxd_plugin_brokers_send_error_t *err) {
@@ -825,7 +1030,7 @@ void wasi_logging_logging_log(wasi_logging_logging_level_t level, plugin_string_
   __wasm_import_wasi_logging_logging_log((int32_t) level, (uint8_t *) (*context).ptr, (*context).len, (uint8_t *) (*message).ptr, (*message).len);
 }
 
-__attribute__((__export_name__("outboxd:plugin/handler@1.2.0#handle")))
+__attribute__((__export_name__("outboxd:plugin/handler@1.3.0#handle")))
 uint8_t * __wasm_export_exports_outboxd_plugin_handler_handle(uint8_t * arg, size_t arg0, uint8_t * arg1, size_t arg2, int32_t arg3, uint8_t * arg4, size_t arg5, uint8_t * arg6, size_t arg7, uint8_t * arg8, size_t arg9, int32_t arg10, int64_t arg11) {
   plugin_option_string_t option;
   switch (arg3) {

@@ -51,6 +51,22 @@ typedef struct {
 } outboxd_plugin_secrets_result_list_u8_sign_error_t;
 
 typedef struct {
+  bool is_err;
+  union {
+    plugin_list_u8_t ok;
+    plugin_string_t err;
+  } val;
+} outboxd_plugin_secrets_result_list_u8_string_t;
+
+typedef struct {
+  bool is_err;
+  union {
+    plugin_string_t ok;
+    plugin_string_t err;
+  } val;
+} outboxd_plugin_secrets_result_string_string_t;
+
+typedef struct {
   plugin_string_t f0;
   plugin_string_t f1;
 } plugin_tuple2_string_string_t;
@@ -119,6 +135,16 @@ typedef struct {
     outboxd_plugin_http_http_error_t err;
   } val;
 } outboxd_plugin_http_result_response_http_error_t;
+
+typedef struct {
+  uint32_t f0;
+  outboxd_plugin_http_result_response_http_error_t f1;
+} outboxd_plugin_http_tuple2_u32_result_response_http_error_t;
+
+typedef struct {
+  bool is_some;
+  outboxd_plugin_http_tuple2_u32_result_response_http_error_t val;
+} outboxd_plugin_http_option_tuple2_u32_result_response_http_error_t;
 
 // A message for a broker.
 typedef struct outboxd_plugin_brokers_outgoing_t {
@@ -303,7 +329,7 @@ typedef struct {
   } val;
 } exports_outboxd_plugin_handler_result_void_failure_t;
 
-// Imported Functions from `outboxd:plugin/context@1.2.0`
+// Imported Functions from `outboxd:plugin/context@1.3.0`
 // The number of the last attempt, or none if there is no limit.
 extern bool outboxd_plugin_context_max_attempts(uint32_t *ret);
 // Milliseconds until the host ends this call.
@@ -327,19 +353,38 @@ extern bool outboxd_plugin_context_saved(plugin_list_u8_t *ret);
 // single `database`. All messages of a batch come from the same outbox.
 extern bool outboxd_plugin_context_outbox(plugin_string_t *ret);
 
-// Imported Functions from `outboxd:plugin/secrets@1.2.0`
+// Imported Functions from `outboxd:plugin/secrets@1.3.0`
 // Returns the 32-byte HMAC-SHA-256 of `data`. A `whsec_…` value is base64-decoded first, and a `whsk_…` value
 // is rejected. Pass the name as `whsec_NAME` to always decode the secret NAME, as Standard Webhooks libraries
 // do.
 extern bool outboxd_plugin_secrets_hmac_sha256(plugin_string_t *secret, plugin_list_u8_t *data, plugin_list_u8_t *ret, outboxd_plugin_secrets_sign_error_t *err);
 // Returns the 64-byte Ed25519 signature of `data`. The secret must be 32 bytes in base64, or `whsk_…`.
 extern bool outboxd_plugin_secrets_ed25519(plugin_string_t *secret, plugin_list_u8_t *data, plugin_list_u8_t *ret, outboxd_plugin_secrets_sign_error_t *err);
+// Returns the signature of `data` as a JSON Web Token has it. `algorithm` is `RS256`, `PS256`, `ES256`, `ES384`,
+// `EdDSA` or `HS256`. The secret is a private key in PEM format, or a Google service account's JSON key. For `HS256`
+// it is any text. The error says what to fix.
+extern bool outboxd_plugin_secrets_sign(plugin_string_t *secret, plugin_string_t *algorithm, plugin_list_u8_t *data, plugin_list_u8_t *ret, plugin_string_t *err);
+// Returns a secret's value, if the manifest and outboxd.toml both allow that. A test case gets `{{secret:NAME}}`.
+// The error says what to fix.
+extern bool outboxd_plugin_secrets_read(plugin_string_t *secret, plugin_string_t *ret, plugin_string_t *err);
+// For the rest of this call, a secret's placeholder is `marker`, its name and `marker` again, and `{{secret:NAME}}` is
+// ordinary text. With a random marker, no message or response can contain a placeholder. A marker has 16 to 64 ASCII
+// letters and digits. An empty one means that the call has no placeholders yet.
+extern void outboxd_plugin_secrets_set_marker(plugin_string_t *marker);
 
-// Imported Functions from `outboxd:plugin/http@1.2.0`
+// Imported Functions from `outboxd:plugin/http@1.3.0`
 // Sends a request and waits for the complete response.
 extern bool outboxd_plugin_http_send(outboxd_plugin_http_request_t *request, outboxd_plugin_http_response_t *ret, outboxd_plugin_http_http_error_t *err);
+// Queues a request and returns its ID. Requests are sent in order, up to `limits.requests_at_once` at a time, while
+// the plugin is in `wait` or `send`. Those that are left when the call ends are aborted.
+extern uint32_t outboxd_plugin_http_start(outboxd_plugin_http_request_t *request);
+// Returns the ID and the result of a request that has finished. Returns none after the timeout, in milliseconds, or if
+// no request is left.
+extern bool outboxd_plugin_http_wait(uint64_t *maybe_timeout_ms, outboxd_plugin_http_tuple2_u32_result_response_http_error_t *ret);
+// Gives up on a request. Its target may have received it.
+extern void outboxd_plugin_http_abort(uint32_t id);
 
-// Imported Functions from `outboxd:plugin/brokers@1.2.0`
+// Imported Functions from `outboxd:plugin/brokers@1.3.0`
 // Sends a message and waits for the broker's confirmation.
 extern bool outboxd_plugin_brokers_send(plugin_string_t *broker, outboxd_plugin_brokers_outgoing_t *message, outboxd_plugin_brokers_send_error_t *err);
 // Sends messages without waiting in between, and returns one result for each, in the same order. It counts as one
@@ -349,7 +394,7 @@ extern void outboxd_plugin_brokers_send_all(plugin_string_t *broker, outboxd_plu
 // Returns a broker's protocol, or none if the broker is not granted.
 extern bool outboxd_plugin_brokers_protocol_of(plugin_string_t *broker, outboxd_plugin_brokers_protocol_t *ret);
 
-// Imported Functions from `outboxd:plugin/outbox@1.2.0`
+// Imported Functions from `outboxd:plugin/outbox@1.3.0`
 // Publishes a message in the transaction that marks the current one delivered, so a failed attempt publishes
 // nothing. If the message is invalid, exceeds a limit or is not granted, the host ends the attempt instead of
 // returning, so that a handler cannot overlook the error.
@@ -375,7 +420,7 @@ extern bool wasi_config_store_get_all(plugin_list_tuple2_string_string_t *ret, w
 // text.
 extern void wasi_logging_logging_log(wasi_logging_logging_level_t level, plugin_string_t *context, plugin_string_t *message);
 
-// Exported Functions from `outboxd:plugin/handler@1.2.0`
+// Exported Functions from `outboxd:plugin/handler@1.3.0`
 bool exports_outboxd_plugin_handler_handle(exports_outboxd_plugin_handler_message_t *m, exports_outboxd_plugin_handler_failure_t *err);
 
 // Helper Functions
@@ -390,6 +435,10 @@ void plugin_option_list_u8_free(plugin_option_list_u8_t *ptr);
 
 void outboxd_plugin_secrets_result_list_u8_sign_error_free(outboxd_plugin_secrets_result_list_u8_sign_error_t *ptr);
 
+void outboxd_plugin_secrets_result_list_u8_string_free(outboxd_plugin_secrets_result_list_u8_string_t *ptr);
+
+void outboxd_plugin_secrets_result_string_string_free(outboxd_plugin_secrets_result_string_string_t *ptr);
+
 void plugin_tuple2_string_string_free(plugin_tuple2_string_string_t *ptr);
 
 void plugin_list_tuple2_string_string_free(plugin_list_tuple2_string_string_t *ptr);
@@ -403,6 +452,10 @@ void outboxd_plugin_http_response_free(outboxd_plugin_http_response_t *ptr);
 void outboxd_plugin_http_http_error_free(outboxd_plugin_http_http_error_t *ptr);
 
 void outboxd_plugin_http_result_response_http_error_free(outboxd_plugin_http_result_response_http_error_t *ptr);
+
+void outboxd_plugin_http_tuple2_u32_result_response_http_error_free(outboxd_plugin_http_tuple2_u32_result_response_http_error_t *ptr);
+
+void outboxd_plugin_http_option_tuple2_u32_result_response_http_error_free(outboxd_plugin_http_option_tuple2_u32_result_response_http_error_t *ptr);
 
 void outboxd_plugin_brokers_outgoing_free(outboxd_plugin_brokers_outgoing_t *ptr);
 

@@ -1,11 +1,11 @@
 // Bundles a handler with its npm packages and the polyfills that they need: node build.mjs HANDLER OUT.js
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { dirname, relative, resolve } from 'node:path';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join, relative, resolve } from 'node:path';
 import * as esbuild from 'esbuild';
 import { globalsFor } from './globals.mjs';
 import { intlSetup, rejectIntl } from './intl.mjs';
 import { modules } from './modules.mjs';
-import { BuildError, isOwnCode } from './project.mjs';
+import { BUNDLER, BuildError, isOwnCode } from './project.mjs';
 
 /** @type {esbuild.BuildOptions} */
 const OPTIONS = {
@@ -23,7 +23,6 @@ const OPTIONS = {
     __filename: '"/plugin.js"',
     __dirname: '"/"',
   },
-  plugins: [modules],
   // Bundling renames classes that share a name, and SDKs report `error.constructor.name`.
   keepNames: true,
   legalComments: 'none',
@@ -39,14 +38,24 @@ try {
   process.exitCode = 1;
 }
 
+/** A newer outboxd may need packages that the project doesn't have yet. */
+function requirePackages() {
+  const { devDependencies } = JSON.parse(readFileSync(join(BUNDLER, 'packages.json'), 'utf8'));
+  const missing = Object.entries(devDependencies).filter(([name]) => !existsSync(join('node_modules', name)));
+  const listed = missing.map(([name, version]) => `${name}@${version}`).join(' ');
+  if (listed) throw new BuildError(`packages are missing: run \`npm install --save-dev --save-exact ${listed}\``);
+}
+
 /**
  * Bundles twice. The first bundle shows which globals the code mentions, so the second contains no other polyfills.
  * @param {string} handler
  * @param {string} outfile
  */
 async function build(handler, outfile) {
+  requirePackages();
   const { outputFiles, metafile } = await esbuild.build({
     ...OPTIONS,
+    plugins: [modules('')],
     entryPoints: [handler],
     metafile: true,
     logLevel: 'warning',
@@ -67,6 +76,7 @@ async function build(handler, outfile) {
 
   const bundle = await esbuild.build({
     ...OPTIONS,
+    plugins: [modules(outputFiles[0].text)],
     stdin: { contents, resolveDir: process.cwd() },
     outfile,
     sourcemap: 'external',

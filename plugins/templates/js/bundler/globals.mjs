@@ -1,4 +1,4 @@
-// Chooses polyfills for the globals that the engine lacks. To add one, add a file to globals/ and a line here.
+// Chooses polyfills for the globals that the engine lacks.
 import { join } from 'node:path';
 import { BUNDLER } from './project.mjs';
 
@@ -11,6 +11,7 @@ const POLYFILLS = {
   'buffer.ts': /\bBuffer\b/,
   'streams.ts':
     /\b(Readable|Writable|Transform|Text(En|De)coder)Stream\b|QueuingStrategy\b|\.stream\(|\.body\b|[{,]body\b[^{}]*}=/,
+  'atomics.ts': /\bAtomics\b/,
   'xml.ts': /\b(DOMParser|XMLSerializer)\b/,
   'websocket.ts': /\bWebSocket\b/,
 };

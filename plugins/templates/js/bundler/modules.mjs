@@ -30,6 +30,7 @@ const SUPPORTED = {
   timers: "require('./node/timers.ts').timers",
   'timers/promises': "require('./node/timers.ts').promises",
   tty: '{ isatty: () => false }',
+  undici: "require('./undici.ts').default",
   url: "require('./node/url.ts').default",
   util: "require('./node/util.ts').default",
   'util/types': "require('./node/types.ts').default",
@@ -54,8 +55,11 @@ const ADVICE = [
   [/^/, 'the sandbox is not Node.js. Use a package that runs in browsers or edge runtimes'],
 ];
 
-/** @type {import('esbuild').Plugin} */
-export const modules = {
+/**
+ * @param {string} code of an earlier bundle, or nothing
+ * @returns {import('esbuild').Plugin}
+ */
+export const modules = (code) => ({
   name: 'outboxd',
   setup(build) {
     // Handlers from older projects import the SDK as a file.
@@ -66,6 +70,17 @@ export const modules = {
 
     // readable-stream asks for the npm package, whose nextTick waits for a timer.
     build.onResolve({ filter: /^process\/$/ }, () => ({ path: 'process', namespace: 'node' }));
+
+    build.onResolve({ filter: /^undici$/ }, () => ({ path: 'undici', namespace: 'node' }));
+
+    // This package's variant for browsers turns a Buffer into text.
+    build.onResolve({ filter: /^form-data$/ }, ({ path, resolveDir }) => {
+      try {
+        return { path: createRequire(join(resolveDir, 'index.js')).resolve(path) };
+      } catch {
+        return undefined;
+      }
+    });
 
     build.onResolve({ filter: /^((node|cloudflare):.*|[a-z0-9_]+(\/[a-z0-9]+)?)$/ }, async (args) => {
       const { path, importer, resolveDir, kind } = args;
@@ -85,7 +100,8 @@ export const modules = {
     // CommonJS serves `require`, default imports and named imports alike.
     build.onLoad({ filter: /./, namespace: 'node' }, ({ path }) => {
       const exports = SUPPORTED[path] ?? PARTS[path] ?? '{}';
-      const args = `${JSON.stringify(path)}, ${exports}, ${JSON.stringify(functionsOf(path))}`;
+      const missing = functionsOf(path).filter((name) => !(path in SUPPORTED && isTested(name, code)));
+      const args = `${JSON.stringify(path)}, ${exports}, ${JSON.stringify(missing)}`;
       return { contents: `module.exports = require('./node/unsupported.ts').complete(${args});`, resolveDir: BUNDLER };
     });
 
@@ -93,7 +109,17 @@ export const modules = {
       errors: [{ text: `${path} is compiled code, which a JavaScript plugin cannot load. Use a package in pure JavaScript` }],
     }));
   },
-};
+});
+
+/**
+ * Returns whether the code tests for a function before it uses it. A stand-in that throws would pass that test.
+ * @param {string} name
+ * @param {string} code without comments and spaces
+ */
+function isTested(name, code) {
+  const tests = `typeof [\\w$.]+\\.${name}\\b|\\.${name}(\\?|&&|\\|\\|)|(if\\(|!)[\\w$.]+\\.${name}\\)|"${name}" ?in\\b`;
+  return (code.includes(`.${name}`) || code.includes(`"${name}"`)) && /^[a-z]/.test(name) && new RegExp(tests).test(code);
+}
 
 // Loading a deprecated module in functionsOf prints a warning.
 process.removeAllListeners('warning');

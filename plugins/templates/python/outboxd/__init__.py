@@ -1,6 +1,7 @@
-"""Short functions for requests, messages, checkpoints, secrets, settings and the log. Change them as you like."""
+"""Requests, messages, checkpoints, secrets, settings and the log."""
 
 import json
+import zlib
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -11,7 +12,9 @@ from wit_world.imports import context, store
 from .answers import Failure, cancel, no_answer, retry
 from .host_log import log
 from .messages import BrokerMessage, Message, publish, save, saved, send_all_to_broker, send_to_broker
-from .sender import idempotency_key, retry_after_ms, send
+from .placeholders import secret, with_marker
+from .sender import idempotency_key, retry_after_ms, send, why_incomplete
+from .signing import read_secret, sign_jwt
 
 __all__ = [
     "Answer",
@@ -26,6 +29,7 @@ __all__ = [
     "outbox_name",
     "post",
     "publish",
+    "read_secret",
     "request",
     "retry",
     "save",
@@ -34,6 +38,7 @@ __all__ = [
     "send_all_to_broker",
     "send_to_broker",
     "setting",
+    "sign_jwt",
 ]
 
 Headers = Mapping[str, str]
@@ -53,7 +58,19 @@ class Answer:
         try:
             return json.loads(self.text)
         except ValueError as error:
-            raise retry(f"the answer is no JSON: {error}: {self.text}") from None
+            raise retry(f"the response is not JSON: {error}: {self.text}") from None
+
+
+class Unreadable(Answer):
+    """A successful response whose body is incomplete. Reading it retries the message."""
+
+    @property
+    def text(self) -> str:
+        raise retry(self.why)
+
+    @text.setter
+    def text(self, why: str) -> None:  # pyright: ignore[reportIncompatibleVariableOverride]
+        self.why = why
 
 
 def json_of(message: Message) -> Any:
@@ -69,17 +86,12 @@ def setting(name: str) -> str:
     value = store.get(name)
     if value is None:
         raise retry(f'the manifest has no "{name}" in [settings]')
-    return value
+    return with_marker(value)
 
 
 def outbox_name() -> str | None:
     """Returns the name of the message's outbox, such as `tenants/acme`, or None if the relay has a single `database`."""
     return context.outbox()
-
-
-def secret(name: str) -> str:
-    """A placeholder for a secret, for a request's headers. The host fills it in, and the plugin never has the secret."""
-    return "{{secret:" + name + "}}"
 
 
 def get(url: str, headers: Headers | None = None, *, timeout: float | None = None) -> Answer:
@@ -108,4 +120,14 @@ def request(
     except Err as error:
         raise no_answer(error) from None
     came = dict(answer.headers)
-    return Answer(answer.status, came, answer.body.decode("utf-8", "replace"), retry_after_ms(came))
+    content, problem = answer.body, why_incomplete(answer)
+    encoding = came.get("content-encoding", "").lower()
+    if content and not problem and encoding in ("gzip", "deflate", "br", "zstd"):
+        try:
+            content = zlib.decompress(content, zlib.MAX_WBITS | 32)
+        except zlib.error as error:
+            problem = f"the response's {encoding} cannot be decompressed: {error}"
+    # The start of an error's text still explains its status.
+    if problem and answer.status < 300:
+        return Unreadable(answer.status, came, problem, retry_after_ms(came))
+    return Answer(answer.status, came, content.decode("utf-8", "replace"), retry_after_ms(came))

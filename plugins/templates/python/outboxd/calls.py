@@ -9,7 +9,7 @@ import warnings
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from .loop import Loop, Unsettled
+from .loop import Loop, Unsettled, errors, futures
 
 # How many timers may start after the handler has returned.
 LATE_TIMERS_MAX = 1000
@@ -24,7 +24,8 @@ def run(handle: Callable[[Any], object], message: object) -> object:
     # The interpreter calls us from within a loop of its own, which knows no timers.
     outer = asyncio.events._get_running_loop()
     asyncio.events._set_running_loop(None)
-    dropped.clear()
+    for earlier in dropped, errors, futures:
+        earlier.clear()
     sys.set_coroutine_origin_tracking_depth(1)
     try:
         returned = handle(message)
@@ -34,24 +35,20 @@ def run(handle: Callable[[Any], object], message: object) -> object:
         asyncio.events._set_running_loop(outer)
     if dropped:
         raise Unawaited(dropped[0])
+    # `_log_traceback` says that nobody has asked for the error.
+    errors.extend(error for future in futures if future._log_traceback and (error := future.exception()))
+    if errors:
+        raise errors[0]
     return returned
 
 
 def complete(awaitable: Awaitable[object]) -> object:
     """Runs it to its end, then the tasks and timers that it left. If it fails, they are cancelled."""
     loop = Loop()
-    errors: list[BaseException] = []
-    tasks: list[asyncio.Task[Any]] = []
-
-    def make(loop: asyncio.AbstractEventLoop, coroutine: Any, **more: Any) -> asyncio.Task[Any]:
-        tasks.append(asyncio.Task(coroutine, loop=loop, **more))
-        return tasks[-1]
 
     async def wait() -> object:
         return await awaitable
 
-    loop.set_task_factory(make)
-    loop.set_exception_handler(lambda _, context: errors.append(context.get("exception") or RuntimeError(context["message"])))
     try:
         returned = loop.run_until_complete(wait())
         # A task that waits for what never comes is no loss, as a worker whose queue is empty.
@@ -64,10 +61,6 @@ def complete(awaitable: Awaitable[object]) -> object:
         loop.run_until_complete(asyncio.sleep(0))
         loop.run_until_complete(loop.shutdown_asyncgens())
         loop.close()
-    # `_log_traceback` says that nobody has asked for the error.
-    errors += [error for future in [*tasks, *loop.executor_futures] if future._log_traceback and (error := future.exception())]
-    if errors:
-        raise errors[0]
     return returned
 
 

@@ -1,10 +1,16 @@
-"""An event loop for a place without sockets and threads: its timers sleep, and nothing else can wake it."""
+"""An event loop for a place without sockets and threads: only its timers and requests can wake it."""
 
 import asyncio
 import math
 import time
 from collections.abc import Callable
 from typing import Any, NoReturn
+
+from . import sender
+
+# The tasks and executor results of all loops in this call, and the errors of their callbacks.
+futures: list[asyncio.Future[Any]] = []
+errors: list[BaseException] = []
 
 
 class Unsettled(BaseException):
@@ -20,7 +26,17 @@ class Loop(asyncio.BaseEventLoop):
         super().__init__()
         self._selector = self
         self._skipped = 0.0
-        self.executor_futures: list[asyncio.Future[Any]] = []
+
+    def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
+        task = super().create_task(coro, **options)
+        futures.append(task)
+        return task
+
+    def default_exception_handler(self, context: dict[str, Any]) -> None:
+        if "exception" in context:
+            errors.append(context["exception"])
+        else:
+            super().default_exception_handler(context)
 
     def time(self) -> float:
         return super().time() + self._skipped
@@ -35,9 +51,11 @@ class Loop(asyncio.BaseEventLoop):
         self.run_until_complete(asyncio.sleep(0))
 
     def select(self, timeout: float | None) -> list[Any]:
-        if timeout is None:
+        if sender.in_flight:
+            sender.wait(timeout)
+        elif timeout is None:
             raise Unsettled
-        if timeout > 0:
+        elif timeout > 0:
             time.sleep(timeout)
         return []
 
@@ -50,7 +68,7 @@ class Loop(asyncio.BaseEventLoop):
     def run_in_executor(self, executor: object, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
         """There are no threads: `asyncio.to_thread` does its work at once."""
         future = self.create_future()
-        self.executor_futures.append(future)
+        futures.append(future)
         try:
             future.set_result(func(*args))
         except Exception as error:

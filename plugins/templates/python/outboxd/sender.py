@@ -1,23 +1,33 @@
 """Requests through the contract's `http`, each with an idempotency key of its own."""
 
+import asyncio
+import hashlib
 import math
 import time
 import uuid
 from email.utils import parsedate_to_datetime
 
+from componentize_py_types import Err
 from wit_world.imports import context, http, messages
+
+from . import placeholders
 
 # Empty in a batch, and None outside a call.
 message_id: str | None = None
 # The key of the step, which is the part of a call between two checkpoints, and its requests so far.
 step = ""
 requests = 0
+# The hashes of the step's requests whose order depends on how fast their targets were.
+unordered: list[str] = []
+in_flight: dict[int, asyncio.Future[http.Response]] = {}
+# A response has arrived while other requests were still in flight.
+is_overlapping = False
 
 
 def begin_call(id: str) -> None:
     """Counts anew: a message that comes again sends the same keys, also in an instance that is used again."""
-    global message_id, requests
-    message_id, requests = id, 0
+    global message_id, step, is_overlapping
+    message_id, step, is_overlapping = id, "", False
 
 
 def idempotency_key(name: str, message: messages.Message | None = None) -> str:
@@ -37,9 +47,58 @@ def idempotency_key(name: str, message: messages.Message | None = None) -> str:
 
 
 def send(method: str, url: str, headers: list[tuple[str, str]], body: bytes, timeout: float | None = None) -> http.Response:
-    """Sends one request. A header that the handler sets itself, in any case, replaces ours."""
-    headers = traced(with_default(headers, "idempotency-key", next_key()))
-    return http.send(http.Request(method, url, headers, body, None if timeout is None else timeout_ms(timeout)))
+    """Sends one request, and waits for it."""
+    return http.send(request_of(method, url, headers, body, timeout))
+
+
+async def send_async(method: str, url: str, headers: list[tuple[str, str]], body: bytes, timeout: float | None) -> http.Response:
+    """The same while the event loop continues. Cancelling it aborts the request."""
+    id = http.start(request_of(method, url, headers, body, timeout))
+    in_flight[id] = asyncio.get_running_loop().create_future()
+    try:
+        return await in_flight[id]
+    finally:
+        if in_flight.pop(id, None):
+            http.abort(id)
+            note_end()
+
+
+def wait(seconds: float | None) -> None:
+    """Waits for one request in flight, and completes its future."""
+    finished = http.wait(None if seconds is None else math.ceil(seconds * 1000))
+    if finished is None:
+        return
+    id, result = finished
+    future = in_flight.pop(id)
+    note_end()
+    if future.cancelled():
+        return
+    if isinstance(result, Err):
+        future.set_exception(Unsent(result))
+    else:
+        future.set_result(result.value)
+
+
+class Unsent(Exception):
+    """Carries the contract's error through a future, which can't hold that frozen class."""
+
+    def __init__(self, error: Err[http.HttpError]) -> None:
+        self.error = error
+
+
+def note_end() -> None:
+    global is_overlapping
+    is_overlapping = bool(in_flight)
+
+
+def request_of(method: str, url: str, headers: list[tuple[str, str]], body: bytes, timeout: float | None) -> http.Request:
+    """Adds the default headers. A header that the handler sets itself, in any case, replaces ours."""
+    headers = traced(with_default(headers, "idempotency-key", next_key(method, url, body)))
+    return http.Request(method, url, headers, body, None if timeout is None else timeout_ms(timeout))
+
+
+def why_incomplete(response: http.Response) -> str | None:
+    return next((f"the response is incomplete: {why}" for name, why in response.headers if name == "outboxd-cut"), None)
 
 
 def timeout_ms(seconds: float) -> int:
@@ -47,12 +106,22 @@ def timeout_ms(seconds: float) -> int:
     return max(math.ceil(min(seconds * 1000, context.deadline_ms() * 0.9)), 1)
 
 
-def next_key() -> str:
-    """KEY, KEY-2, KEY-3. Each step counts anew, so that it sends the same keys in an attempt that skips the steps before it."""
+def next_key(method: str, url: str, body: bytes) -> str:
+    """KEY, KEY-2, KEY-3. Each step counts from 1, so that it sends the same keys in an attempt that skips earlier steps.
+
+    Once the order can differ between attempts, a number could name another request on a retry, which the target would drop as a
+    duplicate. The request's content replaces the number then.
+    """
     global step, requests
     key = context.idempotency_key()
-    requests = requests + 1 if key == step else 1
-    step = key
+    if key != step:
+        step, requests = key, 0
+        unordered.clear()
+    if is_overlapping or unordered:
+        line = f"{method} {url.replace(placeholders.marker or '', '')}\n"
+        unordered.append(hashlib.sha1(line.encode() + body).hexdigest()[:16])
+        return f"{key}-{unordered[-1]}-{unordered.count(unordered[-1])}"
+    requests += 1
     return key if requests == 1 else f"{key}-{requests}"
 
 

@@ -51,4 +51,6 @@ def text_of(error: BaseException) -> str:
     if isinstance(error, ModuleNotFoundError):
         return f"ModuleNotFoundError: {error}"
     text = "".join(traceback.format_exception_only(error)).strip()
-    return "\n".join(text.split("\n")[:MESSAGE_LINES_MAX])
+    cause = error.__cause__
+    caused_by = f"; caused by {type(cause).__name__}: {' '.join(str(cause).split())}" if cause and str(cause) not in text else ""
+    return "\n".join(text.split("\n")[:MESSAGE_LINES_MAX]) + caused_by

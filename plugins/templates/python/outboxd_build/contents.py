@@ -5,16 +5,17 @@ import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from outboxd_runtime.plan import PACKAGES, PROJECT
+from outboxd_runtime.plan import PACKAGES, PROJECT, SDK
 
 from .ignore import Rules
 
 IGNORE_FILE = Path("build.ignore")
 # Other patterns of that file apply only to the project, so that `*.json` does not break a package.
 FOR_PACKAGES = re.compile(r"^\s*(!?)site-packages/")
-RUNTIME = ["outboxd", "outboxd_runtime"]
+SDK_FOLDER = Path(".outboxd")
+RUNTIME = ["/*", "!/outboxd", "!/outboxd_runtime"]
 EVERYWHERE = ["__pycache__/", "*.pyc", "*.pyi", "py.typed"]
-IN_PROJECT = [".*", "*.wasm", "node_modules/", "/outboxd_build/", "/stubs/", "/wit/", "/build", "/build.ignore"]
+IN_PROJECT = [".*", "*.wasm", "node_modules/", "/build", "/build.ignore"]
 IN_PROJECT += ["/README.md", "/requirements.txt", "/pyrightconfig.json", "/outboxd.toml", "/outbox.db*"]
 IN_PACKAGES = ["*.c", "*.h", "*.pyx", "*.pxd", "/*.pth", "/*.dist-info/RECORD", "/*.libs/", "/bin/"]
 BUILD_TOOLS = ["componentize_py", "pip", "setuptools", "pkg_resources", "_distutils_hack", "wheel"]
@@ -39,7 +40,7 @@ def collect(name: str, site_packages: Path) -> Contents:
     here = Path()
     lines = IGNORE_FILE.read_text(encoding="utf-8").splitlines() if IGNORE_FILE.exists() else []
     package_rules = [FOR_PACKAGES.sub(r"\1/", line) for line in lines if FOR_PACKAGES.match(line)]
-    installed = {*RUNTIME, *installed_in(here)}
+    installed = installed_in(here)
     left_out = [f"/{name}.toml", f"/{name}.tests/", *(f"/{entry}" for entry in installed)]
     files = Rules([*EVERYWHERE, *IN_PROJECT, *left_out, *lines]).walk(here)
     contents = Contents({f"{PROJECT}/{path}": Path(path).read_bytes() for path, _ in files})
@@ -51,6 +52,7 @@ def collect(name: str, site_packages: Path) -> Contents:
     for folder in AWS_SERVICES:
         named = (word for word in sorted(words) if (site_packages / folder / word).is_dir() or Path(folder, word).is_dir())
         rules += [f"{folder}/*/", f"{folder}/**/examples-1.json", *(f"!{folder}/{word}/" for word in named)]
+    add_packages(contents, SDK_FOLDER, SDK, Rules([*RUNTIME, *EVERYWHERE]))
     add_packages(contents, site_packages, PACKAGES, Rules([*rules, *package_rules]))
     add_packages(contents, here, PROJECT, Rules(["/*", *(f"!/{entry}" for entry in installed), *rules, *package_rules]))
     return contents

@@ -20,9 +20,10 @@ from pathlib import Path
 from outboxd_runtime.plan import ESSENTIAL, PROJECT, Plan
 
 from . import imports
-from .contents import Contents, collect, sources
+from .contents import SDK_FOLDER, Contents, collect, sources
 
 WORK = Path(".build")
+WIT = SDK_FOLDER / "wit"
 SECTION = b"outboxd:code"
 MIB = 1 << 20
 # A relay loads no larger component.
@@ -80,7 +81,7 @@ def site_packages() -> Path:
 def development_base(tool: str, contents: Contents) -> Path:
     """Returns a component without the project. It is rebuilt if a package changed, or if the project imports another one."""
     base, record = WORK / "base.wasm", WORK / "base.inputs"
-    inputs = {**contents.packages, **{str(path): path.stat() for path in [*Path("wit").rglob("*.wit"), Path(tool)]}}
+    inputs = {**contents.packages, **{str(path): path.stat() for path in [*WIT.rglob("*.wit"), Path(tool)]}}
     stamps = sorted((path, status.st_size, status.st_mtime_ns) for path, status in inputs.items())
     digest = hashlib.sha256(json.dumps([stamps, contents.native]).encode()).hexdigest()
     installed = {path.split("/")[2].removesuffix(".py") for path in contents.packages} | {*contents.native}
@@ -104,9 +105,22 @@ def componentize(tool: str, contents: Contents, output: Path, is_dev: bool) -> N
     (WORK / "plan").write_bytes(pickle.dumps(plan, PICKLE_PROTOCOL))
     report = WORK / "error"
     report.unlink(missing_ok=True)
-    command = [tool, *(development_world() if is_dev else ["-d", "wit", "-w", "plugin-batch"])]
+    command = [tool, *(development_world() if is_dev else ["-d", WIT, "-w", "plugin-batch"])]
     # The order gives the folders the paths that `outboxd_runtime.plan` names.
-    command += ["componentize", "-p", ".", "-p", site_packages(), "-p", WORK, "outboxd_runtime.main", "-o", output]
+    command += [
+        "componentize",
+        "-p",
+        ".",
+        "-p",
+        site_packages(),
+        "-p",
+        WORK,
+        "-p",
+        SDK_FOLDER,
+        "outboxd_runtime.main",
+        "-o",
+        output,
+    ]
     # Without a virtual environment, componentize-py would search the system's packages.
     (WORK / "lib/site-packages").mkdir(parents=True, exist_ok=True)
     environment = {**os.environ, "VIRTUAL_ENV": str(WORK)}
@@ -121,7 +135,7 @@ def development_world() -> list[str]:
     """Adds the import that reads the custom section to the contract. Returns the arguments that select the result."""
     wit = WORK / "wit"
     shutil.rmtree(wit, ignore_errors=True)
-    shutil.copytree("wit", wit)
+    shutil.copytree(WIT, wit)
     shutil.copy(Path(__file__).with_name("code.wit"), wit / "deps")
     (wit / "development.wit").write_text("world development { include plugin-batch; import outboxd:script/code@1.0.0; }")
     return ["-d", str(wit), "-w", "development"]

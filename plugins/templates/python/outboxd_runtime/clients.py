@@ -7,7 +7,10 @@ import contextlib
 import http.client
 import importlib
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NoReturn
+
+from outboxd import retry
+from outboxd.sender import why_incomplete
 
 from . import exchange, modules, tls
 
@@ -50,7 +53,7 @@ def patch_httplib2(httplib2: Any) -> None:
 def patch_httpcore(httpcore: Any) -> None:
     """Covers httpx, which turns these errors into its own."""
 
-    def send(pool: Any, request: Any, body: bytes) -> Any:
+    def arguments(pool: Any, request: Any, body: bytes) -> tuple[str, str, exchange.Headers, bytes, object]:
         if any(getattr(pool, name, None) for name in ("_proxy", "_proxy_url", "_uds")):
             raise httpcore.ProxyError(exchange.NO_PROXY)
         url = request.url
@@ -58,22 +61,45 @@ def patch_httpcore(httpcore: Any) -> None:
             raise httpcore.UnsupportedProtocol("the request's URL does not start with http:// or https://")
         address = exchange.origin_of(url.scheme == b"https", url.host.decode(), url.port) + url.target.decode()
         headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in request.headers]
-        timeout = request.extensions.get("timeout", {}).get("read")
-        try:
-            response = exchange.send(request.method.decode(), address, headers, body, timeout)
-        except ConnectionError as error:
-            raise (httpcore.ReadTimeout if isinstance(error, TimeoutError) else httpcore.ConnectError)(str(error)) from error
+        return request.method.decode(), address, headers, body, request.extensions.get("timeout", {}).get("read")
+
+    def failed(error: ConnectionError) -> Exception:
+        return (httpcore.ReadTimeout if isinstance(error, TimeoutError) else httpcore.ConnectError)(str(error))
+
+    class Incomplete:
+        """The stream of a body that is incomplete."""
+
+        def __init__(self, why: str) -> None:
+            self.why = why
+
+        def __iter__(self) -> NoReturn:
+            raise httpcore.ReadError(self.why) from retry(self.why)
+
+        __aiter__ = __iter__
+
+    def response_of(response: Any) -> Any:
+        why = why_incomplete(response)
         return httpcore.Response(
             response.status,
             headers=[(name.encode(), value.encode()) for name, value in response.headers],
-            content=response.body,
+            content=Incomplete(why) if why else response.body,
             extensions={"http_version": b"HTTP/1.1", "reason_phrase": exchange.reason_of(response.status).encode()},
         )
 
-    async def send_async(pool: Any, request: Any) -> Any:
-        return send(pool, request, b"".join([part async for part in request.stream]))
+    def send(pool: Any, request: Any) -> Any:
+        try:
+            return response_of(exchange.send(*arguments(pool, request, b"".join(request.stream))))
+        except ConnectionError as error:
+            raise failed(error) from error
 
-    httpcore.ConnectionPool.handle_request = lambda pool, request: send(pool, request, b"".join(request.stream))
+    async def send_async(pool: Any, request: Any) -> Any:
+        body = b"".join([part async for part in request.stream])
+        try:
+            return response_of(await exchange.send_async(*arguments(pool, request, body)))
+        except ConnectionError as error:
+            raise failed(error) from error
+
+    httpcore.ConnectionPool.handle_request = send
     httpcore.AsyncConnectionPool.handle_async_request = send_async
 
 
@@ -93,7 +119,9 @@ def patch_aiohttp(aiohttp: Any) -> None:
         if self._writer is not None:
             await self._writer
         if isinstance(connection.transport, exchange.Transport):
-            connection.transport.finish()
+            # The timer is that of the total timeout.
+            with self._timer:
+                await connection.transport.finish()
         return await start_reading(self, connection)
 
     aiohttp.TCPConnector._create_connection = create_connection

@@ -3,37 +3,92 @@
 import asyncio
 import http.client
 import io
-from typing import Any
+from typing import Any, NoReturn
+from urllib.parse import urljoin, urlsplit
 
 from componentize_py_types import Err
 from wit_world.imports import http as host
 
-from outboxd import sender
+from outboxd import placeholders, sender, signing
 from outboxd.answers import no_answer
 
 NO_PROXY = "a plugin cannot use a proxy or a Unix socket, because the relay makes its connections"
+# Any other header may be a credential or a signature.
+FOR_ANY_ORIGIN = {"accept", "accept-language", "content-type", "idempotency-key", "range", "user-agent"}
+
+Headers = list[tuple[str, str]]
+
+# The URLs that responses in this call have redirected to, if they have another origin.
+foreign_redirects: set[str] = set()
 
 
 class Timeout(TimeoutError, ConnectionError):
     """No response came in time."""
 
 
-def send(method: str, url: str, headers: list[tuple[str, str]], body: bytes, timeout: object) -> host.Response:
-    """Sends a request, and fails as a socket would. A `timeout` that is not a number is a library's marker for none."""
-    # The host gets the body in one piece, and returns it in one piece.
-    headers = [(name, value) for name, value in headers if name.lower() not in ("expect", "transfer-encoding")]
+def send(method: str, url: str, headers: Headers, body: bytes, timeout: object) -> host.Response:
+    """Sends a request, and fails as a socket would."""
     try:
-        response = sender.send(method, url, headers, body, timeout if isinstance(timeout, int | float) else None)
+        return received(method, url, sender.send(method, url, outgoing(url, headers, body), body, seconds_of(timeout)))
     except Err as error:
-        failure = no_answer(error)
-        # If nobody catches it, the cause counts: the message is retried.
-        raise (Timeout if isinstance(error.value, host.HttpError_Timeout) else ConnectionError)(str(failure)) from failure
+        fail(error)
+
+
+async def send_async(method: str, url: str, headers: Headers, body: bytes, timeout: object) -> host.Response:
+    try:
+        return received(
+            method, url, await sender.send_async(method, url, outgoing(url, headers, body), body, seconds_of(timeout))
+        )
+    except sender.Unsent as unsent:
+        fail(unsent.error)
+
+
+def seconds_of(timeout: object) -> float | None:
+    """A timeout that is not a number is a library's marker for none."""
+    return timeout if isinstance(timeout, int | float) else None
+
+
+def outgoing(url: str, headers: Headers, body: bytes) -> Headers:
+    """Libraries follow a redirect to another origin with all headers but `authorization`."""
+    if url in foreign_redirects:
+        foreign_redirects.remove(url)
+        if body and signing.has_secrets:
+            raise ConnectionError("a body that may contain a secret is not redirected to another origin")
+        return [
+            (name, value) for name, value in headers if name.lower() in FOR_ANY_ORIGIN and not placeholders.is_in(value.encode())
+        ]
+    # The host gets the body in one piece.
+    return [(name, value) for name, value in headers if name.lower() not in ("expect", "transfer-encoding")]
+
+
+def received(method: str, url: str, response: host.Response) -> host.Response:
+    if response.status in (301, 302, 303, 307, 308):
+        target = urlsplit(urljoin(url, dict(response.headers).get("location", "")))
+        if target[:2] != urlsplit(url)[:2]:
+            foreign_redirects.add(target._replace(path=target.path or "/", fragment="").geturl())
     response.headers = [(name, value) for name, value in response.headers if name not in ("transfer-encoding", "connection")]
     # A response to HEAD has the length of a body that it does not contain.
     if method != "HEAD":
         response.headers = [(name, value) for name, value in response.headers if name != "content-length"]
-        response.headers.append(("content-length", str(len(response.body))))
+        if not sender.why_incomplete(response):
+            response.headers.append(("content-length", str(len(response.body))))
     return response
+
+
+def fail(error: Err[Any]) -> NoReturn:
+    failure = no_answer(error)
+    # If nobody catches it, the cause counts: the message is retried.
+    raise (Timeout if isinstance(error.value, host.HttpError_Timeout) else ConnectionError)(str(failure)) from failure
+
+
+def bytes_of(response: host.Response) -> bytes:
+    """Formats a response. An incomplete one lacks its last chunk, which every client reports."""
+    headers, body = [*response.headers, ("connection", "close")], response.body
+    if sender.why_incomplete(response):
+        headers.append(("transfer-encoding", "chunked"))
+        body = b"%x\r\n%b" % (len(body) + 1, body)
+    lines = [f"HTTP/1.1 {response.status} {reason_of(response.status)}", *(f"{name}: {value}" for name, value in headers)]
+    return "\r\n".join([*lines, "", ""]).encode("latin-1", "replace") + body
 
 
 def origin_of(is_tls: bool, name: str, port: int | None) -> str:
@@ -58,6 +113,9 @@ class Socket:
         self.sent.write(data)
 
     def makefile(self, mode: str, *more: Any) -> io.BytesIO:
+        return io.BytesIO(bytes_of(send(*self.request())))
+
+    def request(self) -> tuple[str, str, Headers, bytes, object]:
         self.sent.seek(0)
         method, target, _ = self.sent.readline().decode("latin-1").split(" ", 2)
         if not target.startswith("/"):
@@ -65,10 +123,7 @@ class Socket:
         headers = http.client.parse_headers(self.sent)
         is_chunked = headers.get("transfer-encoding", "").lower() == "chunked"
         body = unchunked(self.sent) if is_chunked else self.sent.read()
-        response = send(method, self.origin + target, list(headers.items()), body, self.timeout)
-        lines = [f"HTTP/1.1 {response.status} {reason_of(response.status)}"]
-        lines += [f"{name}: {value}" for name, value in [*response.headers, ("connection", "close")]]
-        return io.BytesIO("\r\n".join([*lines, "", ""]).encode("latin-1", "replace") + response.body)
+        return method, self.origin + target, list(headers.items()), body, self.timeout
 
     def settimeout(self, seconds: object) -> None:
         self.timeout = seconds
@@ -102,15 +157,17 @@ class Transport(asyncio.Transport):
     def write(self, data: Any) -> None:
         self.socket.sendall(data)
 
-    def finish(self) -> None:
+    async def finish(self) -> None:
         if self.is_closed:
             return
         try:
-            response = self.socket.makefile("rb").read()
+            response = await send_async(*self.socket.request())
         except ConnectionError as error:
             self.close(error)
         else:
-            self.protocol.data_received(response)
+            self.protocol.data_received(bytes_of(response))
+            if sender.why_incomplete(response):
+                self.close()
 
     def close(self, error: Exception | None = None) -> None:
         if not self.is_closed:

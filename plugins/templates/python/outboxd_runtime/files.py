@@ -1,4 +1,4 @@
-"""Makes `open`, `os.stat` and their relatives see the archive. Other paths go to the system, which has none in a relay."""
+"""Makes `open`, `os.stat` and their relatives see the archive and /tmp. A relay has no other paths."""
 
 import builtins
 import errno
@@ -9,7 +9,7 @@ import stat
 from collections.abc import Callable, Iterator
 from typing import Any, Self
 
-from . import archive
+from . import archive, temporary
 from .plan import PROJECT
 
 system_open = io.open
@@ -50,10 +50,12 @@ def open_file(
     **named: Any,
 ) -> Any:
     path = resolve(file)
-    if path and not set(mode).isdisjoint("wax+"):
-        raise OSError(errno.EROFS, "a plugin cannot write files; use io.BytesIO or io.StringIO", os.fspath(file))
     if path in archive.folders:
         raise error(errno.EISDIR, file)
+    if temporary.holds(path):
+        return temporary.open_file(path, mode, encoding, errors, newline)
+    if path and not set(mode).isdisjoint("wax+"):
+        raise OSError(errno.EROFS, "a plugin can write files only in /tmp", os.fspath(file))
     data = archive.read(path)
     if data is None:
         return system_open(path if path in archive.sizes else file, mode, buffering, encoding, errors, newline, *more, **named)
@@ -142,7 +144,16 @@ def scandir(path: Any = None) -> Any:
 
 
 def access(path: Any, mode: int, **options: Any) -> bool:
-    return not mode & os.W_OK if is_archived(path) else system_access(path, mode, **options)
+    if not is_archived(path):
+        return system_access(path, mode, **options)
+    return not mode & os.W_OK or temporary.holds(resolve(path) + "/")
+
+
+def in_tmp(change: Callable[[str], None], fallback: Callable[..., None]) -> Callable[..., None]:
+    def change_or_fall_back(path: Any, *more: Any, **options: Any) -> None:
+        return change(resolve(path)) if temporary.holds(resolve(path)) else fallback(path, *more, **options)
+
+    return change_or_fall_back
 
 
 def is_archived(path: Any) -> bool:
@@ -161,7 +172,12 @@ def install() -> None:
         "scandir": scandir,
         "access": access,
         "getcwd": lambda: PROJECT,
+        "mkdir": in_tmp(temporary.mkdir, os.mkdir),
+        "rmdir": in_tmp(temporary.rmdir, os.rmdir),
+        "remove": in_tmp(temporary.unlink, os.remove),
+        "unlink": in_tmp(temporary.unlink, os.unlink),
     }
+    archive.folders[temporary.FOLDER] = set()
     # The import system uses `posix`.
     for module in os, posix:
         vars(module).update(replacements)

@@ -9,11 +9,11 @@ from componentize_py_types import Err, Ok, Result
 from wit_world import exports
 from wit_world.imports import messages
 
-from outboxd import Message, calls, sender, traps
+from outboxd import Message, calls, placeholders, sender, traps
 from outboxd.answers import Failure, failure_of
 from outboxd.batches import outcomes_of
 
-from . import process, project
+from . import exchange, process, project
 
 # A full build sets it.
 handlers: project.Handlers | None = None
@@ -54,6 +54,8 @@ def begin_call(message_id: str) -> project.Handlers:
         handlers = handlers or project.load_appended()
     except BaseException as error:
         traps.trap(traps.raised_text(error))
+    placeholders.begin_call()
+    exchange.foreign_redirects.clear()
     return handlers
 
 

@@ -7,28 +7,30 @@ import sys
 from typing import Any
 
 from . import files
-from .plan import PACKAGES, PROJECT, STANDARD_LIBRARY, WORK, Plan
+from .plan import PACKAGES, PROJECT, SDK, STANDARD_LIBRARY, WORK, Plan
 
 
 def prepare() -> Any:
     """Returns the classes that componentize-py exports. Each import here needs what the lines before it have installed."""
     plan: Plan = pickle.loads(files.system_open(f"{WORK}/plan", "rb", 0).read())
     sys.dont_write_bytecode = True
-    sys.path[:] = [STANDARD_LIBRARY, "/world", PROJECT, PACKAGES, "/bundled"]
+    sys.path[:] = [STANDARD_LIBRARY, "/world", SDK, PROJECT, PACKAGES, "/bundled"]
     files.install()
-    from . import modules, native, pack, process, tls
+    from . import modules, native, pack, process, temporary, tls
 
     pack.begin(plan["packages"])
     modules.install()
+    modules.patches["tempfile"] = temporary.patch_tempfile
     native.install(plan["native"])
     process.begin_build()
     tls.install()
     from outboxd import calls, loop
 
-    from . import clients, handler, project, threads
+    from . import clients, handler, library, project, threads
 
     loop.install()
     clients.install()
+    library.install()
     threads.install()
     if plan["project"] is None:
         project.import_dependencies(plan["imports"])
@@ -53,7 +55,7 @@ def describe(error: BaseException) -> str:
     import traceback
 
     frames = traceback.extract_tb(error.__traceback__)
-    shown = [frame for frame in frames if not frame.filename.startswith(("<frozen", f"{PROJECT}/outboxd_runtime/"))]
+    shown = [frame for frame in frames if not frame.filename.startswith(("<frozen", f"{SDK}/outboxd_runtime/"))]
     text = "".join(traceback.format_list(shown) + traceback.format_exception_only(error))
     text = text.replace(f'"{PROJECT}/', '"').replace(f'"{PACKAGES}/', '"').replace("outboxd_runtime.native.Unavailable: ", "")
     if type(error) is ModuleNotFoundError:

@@ -9,7 +9,7 @@ import zlib
 from collections.abc import Callable
 from importlib.util import MAGIC_NUMBER
 
-from . import archive
+from . import archive, temporary
 from .files import system_open, system_scandir
 from .plan import STANDARD_LIBRARY, WORK
 
@@ -42,7 +42,7 @@ def finish() -> None:
         if isinstance(cache, str):
             if path not in imported:
                 archive.bytecode[path] = read(cache)
-        elif path not in archive.contents and not path.endswith(".so"):
+        elif path not in archive.contents and path not in temporary.contents and not path.endswith(".so"):
             archive.contents[path] = read(cached(path, lambda _, data: data))
 
 

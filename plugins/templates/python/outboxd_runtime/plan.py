@@ -6,6 +6,7 @@ from typing import TypedDict
 PROJECT = "/0"
 PACKAGES = "/1"
 WORK = "/2"
+SDK = "/3"
 STANDARD_LIBRARY = "/python"
 
 # Packages that are of no use without their native code, and what to do instead.

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple, NoReturn
 
-from outboxd import Message, host_log
+from outboxd import Message, host_log, placeholders
 
 from . import archive, native
 from .plan import PROJECT, Import
@@ -25,6 +25,8 @@ class Handlers(NamedTuple):
 def load(files: dict[str, bytes]) -> Handlers:
     """Imports app.py, and returns its functions `handle` and `handle_batch`, or those methods of its class `Handler`."""
     archive.add_project(files)
+    if any(b"{{secret:" in data for data in files.values()):
+        placeholders.marker = None
     sys.path_importer_cache.pop(PROJECT, None)
     with without_host():
         app = importlib.import_module("app")

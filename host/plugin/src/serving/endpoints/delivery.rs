@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use metrics::counter;
 use outboxd_base::endpoints::{Endpoints, Recipient};
 use outboxd_base::handler::{CallControl, Handled, Handler};
-use outboxd_core::failure::{Contacts, Dependency, Past};
+use outboxd_core::failure::{CallDetails, Dependency, Past};
 use outboxd_core::{
     Blame, Claim, Contact, DisableCause, EndpointAttempt, EndpointCalls, EndpointCopy, EndpointPolicy,
     EndpointStanding, FailingEndpoints, HealthChange, Outcome, Reason, Target, one_line,
@@ -46,23 +46,25 @@ impl Handler for EndpointDelivery {
         self.attempt(claim, &Past::default(), call).await.0
     }
 
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, Contacts) {
-        let Some(endpoints) = call.endpoints.clone() else { return (released(NO_OUTBOX.into()), Contacts::default()) };
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, CallDetails) {
+        let Some(endpoints) = call.endpoints.clone() else {
+            return (released(NO_OUTBOX.into()), CallDetails::default());
+        };
         let endpoint = match self.load(&*endpoints, claim).await {
             Ok(endpoint) => Arc::new(endpoint),
-            Err(refused) => return (*refused, Contacts::default()),
+            Err(refused) => return (*refused, CallDetails::default()),
         };
         let Some(slot) = self.take_slot(EndpointStanding::after(claim.key_failures)) else {
-            return (self.deferred(), Contacts::default());
+            return (self.deferred(), CallDetails::default());
         };
         let restored = Arc::new(Claim { message: EndpointCopy::restore(&claim.message), ..**claim });
         let call = CallControl { recipient: Some(endpoint.clone()), ..call };
-        let (mut handled, mut contacts) = self.inner.attempt(&restored, past, call).await;
+        let (mut handled, mut details) = self.inner.attempt(&restored, past, call).await;
         let contact = *endpoint.contact.lock();
         // The SSRF protection refused the URL. That opens the circuit breaker like any other unreachable endpoint.
         if contact == Contact::Unanswered && !matches!(handled.target, Target::AsksForRest(_)) {
             handled.target = Target::Failed;
-            contacts.add(Dependency::endpoint(&endpoint.id));
+            details.contacts.add(Dependency::endpoint(&endpoint.id));
         }
         let attempt = EndpointAttempt { claim, outcome: &handled.outcome, contact, failing_for: endpoint.failing_for };
         let (seen_failing, max_attempts) = (self.seen_failing(&endpoint), self.version.manifest.retry.max_attempts);
@@ -71,7 +73,7 @@ impl Handler for EndpointDelivery {
             self.record(&*endpoints, &endpoint, change, &mut handled.outcome).await;
         }
         drop(slot);
-        (handled, contacts)
+        (handled, details)
     }
 
     fn threads(&self) -> Option<Handle> {

@@ -10,7 +10,7 @@
 //     wasi:sockets@0.2.12
 //     wasi:cli@0.2.12
 //     wasi:http@0.2.12
-//     outboxd:plugin@1.2.0
+//     outboxd:plugin@1.3.0
 
 package gen
 
@@ -27,7 +27,7 @@ var staticPinner = runtime.Pinner{}
 var exportReturnArea = uintptr(witRuntime.Allocate(&staticPinner, (32 + 2*4), 8))
 var syncExportPinner = runtime.Pinner{}
 
-//go:wasmexport outboxd:plugin/handler@1.2.0#handle
+//go:wasmexport outboxd:plugin/handler@1.3.0#handle
 func wasm_export_outboxd_plugin_handler_handle(arg0 uintptr, arg1 uint32, arg2 uintptr, arg3 uint32, arg4 int32, arg5 uintptr, arg6 uint32, arg7 uintptr, arg8 uint32, arg9 uintptr, arg10 uint32, arg11 int32, arg12 int64) uintptr {
 
 	pinner := &syncExportPinner
@@ -108,7 +108,7 @@ func wasm_export_outboxd_plugin_handler_handle(arg0 uintptr, arg1 uint32, arg2 u
 
 }
 
-//go:wasmexport cabi_post_outboxd:plugin/handler@1.2.0#handle
+//go:wasmexport cabi_post_outboxd:plugin/handler@1.3.0#handle
 func wasm_export_post_return_outboxd_plugin_handler_handle(result uintptr) {
 	syncExportPinner.Unpin()
 }

@@ -1,4 +1,4 @@
-// node:buffer: the package `buffer`, plus the encoding base64url, which it lacks.
+// node:buffer: the package `buffer`, plus the encoding base64url, which it lacks, and the engine's faster encoders.
 import buffer from 'buffer/';
 
 const { Buffer } = buffer;
@@ -24,10 +24,39 @@ function acceptUrl(owner: object, names: string[]): void {
 acceptUrl(Buffer, ['from', 'byteLength', 'isEncoding']);
 acceptUrl(Buffer.prototype, ['write', 'fill']);
 
-const encode = Buffer.prototype.toString;
-Buffer.prototype.toString = function (encoding?: string, start?: number, end?: number): string {
-  if (!isUrl(encoding)) return encode.call(this, encoding, start, end);
-  return encode.call(this, 'base64', start, end).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
+const ENCODERS: Record<string, (bytes: Uint8Array) => string> = {
+  base64: (bytes) => bytes.toBase64(),
+  base64url: (bytes) => bytes.toBase64({ alphabet: 'base64url', omitPadding: true }),
+  hex: (bytes) => bytes.toHex(),
+  utf8: (bytes) => new TextDecoder('utf-8', { ignoreBOM: true }).decode(bytes),
 };
+
+const DECODERS: Record<string, (text: string) => Uint8Array> = {
+  base64: (text) => Uint8Array.fromBase64(text),
+  base64url: (text) => Uint8Array.fromBase64(text, { alphabet: 'base64url' }),
+  hex: (text) => Uint8Array.fromHex(text),
+  utf8: (text) => new TextEncoder().encode(text),
+};
+
+const nameOf = (encoding: unknown): string => `${encoding || 'utf8'}`.toLowerCase().replace('utf-8', 'utf8');
+
+const encode = Buffer.prototype.toString;
+Buffer.prototype.toString = function (encoding?: string, start = 0, end = this.length): string {
+  const native = ENCODERS[nameOf(encoding)];
+  return native ? native(this.subarray(Math.max(start, 0), Math.max(end, 0))) : encode.call(this, encoding, start, end);
+};
+
+const { from, byteLength } = Buffer;
+Buffer.from = (value: unknown, ...rest: unknown[]) => {
+  const native = typeof value === 'string' && DECODERS[nameOf(rest[0])];
+  try {
+    if (native) return Object.setPrototypeOf(native(value), Buffer.prototype);
+  } catch {
+    // Node.js skips what is invalid, and so does the package.
+  }
+  return from(value, ...rest);
+};
+Buffer.byteLength = (value: unknown, encoding?: string): number =>
+  typeof value === 'string' && nameOf(encoding) === 'utf8' ? Buffer.from(value).length : byteLength(value, encoding);
 
 export default { ...buffer, Blob, File, atob, btoa, constants: { MAX_LENGTH: 2 ** 31 - 1, MAX_STRING_LENGTH: 2 ** 30 - 1 } };

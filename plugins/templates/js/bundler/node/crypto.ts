@@ -1,5 +1,6 @@
 // node:crypto: hashes, HMAC, key derivation and random values. Ciphers and public keys are not available.
 import { Buffer } from 'node:buffer';
+import { digest, requireKey } from 'outboxd:engine';
 import { hkdf } from '@noble/hashes/hkdf.js';
 import { hmac } from '@noble/hashes/hmac.js';
 import { md5, sha1 } from '@noble/hashes/legacy.js';
@@ -10,6 +11,12 @@ import { bytesOf, type Data, withCallback } from './bytes.ts';
 import { unsupportedError } from './unsupported.ts';
 
 const HASHES = new Map<string, CHash>(Object.entries({ md5, sha1, sha224, sha256, sha384, sha512 }));
+const NATIVE = new Map<CHash, string>([
+  [sha1, 'SHA-1'],
+  [sha256, 'SHA-256'],
+  [sha384, 'SHA-384'],
+  [sha512, 'SHA-512'],
+]);
 /** The most that `getRandomValues` fills at once. */
 const RANDOM_BYTES_MAX = 65_536;
 
@@ -23,6 +30,30 @@ interface State {
   update(bytes: Uint8Array): unknown;
   digest(): Uint8Array;
   clone(): State;
+}
+
+/** Collects the input for one of the engine's own hashes, which are far faster than JavaScript. */
+function nativeState(name: string, chunks: Uint8Array[]): State {
+  return {
+    update: (bytes) => chunks.push(new Uint8Array(bytes)),
+    digest: () => digest(name, chunks.length === 1 ? chunks[0] : Buffer.concat(chunks)),
+    clone: () => nativeState(name, [...chunks]),
+  };
+}
+
+function hashState(hash: CHash): State {
+  const name = NATIVE.get(hash);
+  return name ? nativeState(name, []) : hash.create();
+}
+
+/** RFC 2104. */
+function hmacState(hash: CHash, key: Uint8Array): State {
+  const name = NATIVE.get(hash);
+  if (!name) return hmac.create(hash, key);
+  const block = new Uint8Array(hash.blockLen);
+  block.set(key.length > block.length ? digest(name, key) : key);
+  const inner = nativeState(name, [block.map((byte) => byte ^ 0x36)]);
+  return { ...inner, digest: () => nativeState(name, [block.map((byte) => byte ^ 0x5c), inner.digest()]).digest() };
 }
 
 class Hash {
@@ -64,14 +95,9 @@ class KeyObject {
   }
 }
 
-/** A signature made with a placeholder would look valid, and the receiver would reject it. */
 function keyOf(key: Data | KeyObject, encoding?: BufferEncoding): Buffer {
   const bytes = key instanceof KeyObject ? (key.export() as Buffer) : bytesOf(key, encoding);
-  if (bytes.includes('{{secret:')) {
-    throw new TypeError(
-      'secret() returns a placeholder, which is no key: sign with hmacSha256 from outboxd:plugin/secrets@1.1.0',
-    );
-  }
+  requireKey(bytes);
   return bytes;
 }
 
@@ -117,14 +143,14 @@ function callbackOptional<Args extends unknown[]>(work: (...args: Args) => unkno
   return (...args) => (typeof args.at(-1) === 'function' ? withCallback(work)(...args) : work(...(args as Args)));
 }
 
-const createHash = (name: string): Hash => new Hash(algorithm(name).create());
+const createHash = (name: string): Hash => new Hash(hashState(algorithm(name)));
 
 export default {
   Hash,
   KeyObject,
   createHash,
   createHmac: (name: string, key: Data | KeyObject, options?: { encoding?: BufferEncoding }): Hash =>
-    new Hash(hmac.create(algorithm(name), keyOf(key, options?.encoding))),
+    new Hash(hmacState(algorithm(name), keyOf(key, options?.encoding))),
   createSecretKey: (key: Data, encoding?: BufferEncoding): KeyObject => new KeyObject(bytesOf(key, encoding)),
   hash: (name: string, data: Data, encoding: BufferEncoding | 'buffer' = 'hex') => createHash(name).update(data).digest(encoding),
   getHashes: (): string[] => [...HASHES.keys()],

@@ -67,6 +67,7 @@ class ClientRequest extends Writable {
   #headers = new Map<string, HeaderValue>();
   #chunks: Buffer[] = [];
   #timeoutMs?: number;
+  #controller = new AbortController();
 
   constructor(options: Options) {
     // A request stays usable after its body has been written.
@@ -127,6 +128,11 @@ class ClientRequest extends Writable {
     done();
   }
 
+  override _destroy(error: Error | null, done: (error: Error | null) => void): void {
+    this.#controller.abort();
+    done(error);
+  }
+
   override _final(done: () => void): void {
     done();
     this.#send().then(
@@ -151,7 +157,7 @@ class ClientRequest extends Writable {
       ),
       body: body.length > 0 ? body : undefined,
       redirect: 'manual',
-      signal: this.#timeoutMs ? AbortSignal.timeout(this.#timeoutMs) : undefined,
+      signal: AbortSignal.any([this.#controller.signal, ...(this.#timeoutMs ? [AbortSignal.timeout(this.#timeoutMs)] : [])]),
     });
     return Object.assign(new IncomingMessage(response, await response.arrayBuffer()), { req: this });
   }

@@ -2,12 +2,10 @@
 import types from 'node:util/types';
 // Teaches `promisify` about `setTimeout`.
 import './timers.ts';
+// The package lists the functions of `Atomics` while it loads.
+import '../globals/atomics.ts';
 
-// While it loads, the package lists the functions of `Atomics`, which the engine lacks.
-const placeholder = {};
-if (!('Atomics' in globalThis)) Reflect.set(globalThis, 'Atomics', placeholder);
 const { format, formatWithOptions, inspect, stripVTControlCharacters } = require('node-inspect-extracted');
-if (Reflect.get(globalThis, 'Atomics') === placeholder) Reflect.deleteProperty(globalThis, 'Atomics');
 
 type AnyFunction = (this: unknown, ...args: unknown[]) => unknown;
 

@@ -10,7 +10,7 @@
 //     wasi:sockets@0.2.12
 //     wasi:cli@0.2.12
 //     wasi:http@0.2.12
-//     outboxd:plugin@1.2.0
+//     outboxd:plugin@1.3.0
 
 package outboxd_plugin_brokers
 
@@ -107,7 +107,7 @@ const (
 // The protocol of a broker.
 type Protocol = uint8
 
-//go:wasmimport outboxd:plugin/brokers@1.2.0 send
+//go:wasmimport outboxd:plugin/brokers@1.3.0 send
 func wasm_import_send(arg0 uintptr, arg1 uint32, arg2 uintptr, arg3 uint32, arg4 int32, arg5 uintptr, arg6 uint32, arg7 int32, arg8 uintptr, arg9 uint32, arg10 uintptr, arg11 uint32, arg12 int32, arg13 uintptr, arg14 uint32, arg15 uintptr)
 
 func Send(broker string, message Outgoing) witTypes.Result[witTypes.Unit, SendError] {
@@ -237,7 +237,7 @@ func Send(broker string, message Outgoing) witTypes.Result[witTypes.Unit, SendEr
 
 }
 
-//go:wasmimport outboxd:plugin/brokers@1.2.0 send-all
+//go:wasmimport outboxd:plugin/brokers@1.3.0 send-all
 func wasm_import_send_all(arg0 uintptr, arg1 uint32, arg2 uintptr, arg3 uint32, arg4 uintptr)
 
 func SendAll(broker string, messages []Outgoing) []witTypes.Result[witTypes.Unit, SendError] {
@@ -374,7 +374,7 @@ func SendAll(broker string, messages []Outgoing) []witTypes.Result[witTypes.Unit
 
 }
 
-//go:wasmimport outboxd:plugin/brokers@1.2.0 protocol-of
+//go:wasmimport outboxd:plugin/brokers@1.3.0 protocol-of
 func wasm_import_protocol_of(arg0 uintptr, arg1 uint32, arg2 uintptr)
 
 func ProtocolOf(broker string) witTypes.Option[Protocol] {

@@ -10,7 +10,7 @@
 //     wasi:sockets@0.2.12
 //     wasi:cli@0.2.12
 //     wasi:http@0.2.12
-//     outboxd:plugin@1.2.0
+//     outboxd:plugin@1.3.0
 
 package outboxd_plugin_context
 
@@ -21,7 +21,7 @@ import (
 	"unsafe"
 )
 
-//go:wasmimport outboxd:plugin/context@1.2.0 max-attempts
+//go:wasmimport outboxd:plugin/context@1.3.0 max-attempts
 func wasm_import_max_attempts(arg0 uintptr)
 
 func MaxAttempts() witTypes.Option[uint32] {
@@ -46,7 +46,7 @@ func MaxAttempts() witTypes.Option[uint32] {
 
 }
 
-//go:wasmimport outboxd:plugin/context@1.2.0 deadline-ms
+//go:wasmimport outboxd:plugin/context@1.3.0 deadline-ms
 func wasm_import_deadline_ms() int64
 
 func DeadlineMs() uint64 {
@@ -56,7 +56,7 @@ func DeadlineMs() uint64 {
 
 }
 
-//go:wasmimport outboxd:plugin/context@1.2.0 idempotency-key
+//go:wasmimport outboxd:plugin/context@1.3.0 idempotency-key
 func wasm_import_idempotency_key(arg0 uintptr)
 
 func IdempotencyKey() string {
@@ -71,7 +71,7 @@ func IdempotencyKey() string {
 
 }
 
-//go:wasmimport outboxd:plugin/context@1.2.0 traceparent
+//go:wasmimport outboxd:plugin/context@1.3.0 traceparent
 func wasm_import_traceparent(arg0 uintptr)
 
 func Traceparent() witTypes.Option[string] {
@@ -97,7 +97,7 @@ func Traceparent() witTypes.Option[string] {
 
 }
 
-//go:wasmimport outboxd:plugin/context@1.2.0 pause-key
+//go:wasmimport outboxd:plugin/context@1.3.0 pause-key
 func wasm_import_pause_key(arg0 int64)
 
 func PauseKey(forMs uint64) {
@@ -106,7 +106,7 @@ func PauseKey(forMs uint64) {
 
 }
 
-//go:wasmimport outboxd:plugin/context@1.2.0 save
+//go:wasmimport outboxd:plugin/context@1.3.0 save
 func wasm_import_save(arg0 uintptr, arg1 uint32)
 
 func Save(checkpoint []uint8) {
@@ -119,7 +119,7 @@ func Save(checkpoint []uint8) {
 
 }
 
-//go:wasmimport outboxd:plugin/context@1.2.0 saved
+//go:wasmimport outboxd:plugin/context@1.3.0 saved
 func wasm_import_saved(arg0 uintptr)
 
 func Saved() witTypes.Option[[]uint8] {
@@ -145,7 +145,7 @@ func Saved() witTypes.Option[[]uint8] {
 
 }
 
-//go:wasmimport outboxd:plugin/context@1.2.0 outbox
+//go:wasmimport outboxd:plugin/context@1.3.0 outbox
 func wasm_import_outbox(arg0 uintptr)
 
 func Outbox() witTypes.Option[string] {

@@ -10,7 +10,7 @@
 //     wasi:sockets@0.2.12
 //     wasi:cli@0.2.12
 //     wasi:http@0.2.12
-//     outboxd:plugin@1.2.0
+//     outboxd:plugin@1.3.0
 
 package outboxd_plugin_http
 
@@ -107,7 +107,7 @@ func MakeHttpErrorProtocol(value string) HttpError {
 	return HttpError{HttpError_Protocol, value}
 }
 
-//go:wasmimport outboxd:plugin/http@1.2.0 send
+//go:wasmimport outboxd:plugin/http@1.3.0 send
 func wasm_import_send(arg0 uintptr, arg1 uint32, arg2 uintptr, arg3 uint32, arg4 uintptr, arg5 uint32, arg6 uintptr, arg7 uint32, arg8 int32, arg9 int64, arg10 uintptr)
 
 func Send(request Request) witTypes.Result[Response, HttpError] {
@@ -211,5 +211,159 @@ func Send(request Request) witTypes.Result[Response, HttpError] {
 	}
 	result10 := result9
 	return result10
+
+}
+
+//go:wasmimport outboxd:plugin/http@1.3.0 start
+func wasm_import_start(arg0 uintptr, arg1 uint32, arg2 uintptr, arg3 uint32, arg4 uintptr, arg5 uint32, arg6 uintptr, arg7 uint32, arg8 int32, arg9 int64) int32
+
+func Start(request Request) uint32 {
+	pinner := &runtime.Pinner{}
+	defer pinner.Unpin()
+
+	utf8 := unsafe.Pointer(unsafe.StringData((request).Method))
+	pinner.Pin(utf8)
+	utf80 := unsafe.Pointer(unsafe.StringData((request).Url))
+	pinner.Pin(utf80)
+	slice := (request).Headers
+	length := uint32(len(slice))
+	result := witRuntime.Allocate(pinner, uintptr(length*(4*4)), 4)
+	for index, element := range slice {
+		base := unsafe.Add(result, index*(4*4))
+		utf81 := unsafe.Pointer(unsafe.StringData((element).F0))
+		pinner.Pin(utf81)
+		*(*uint32)(unsafe.Add(unsafe.Pointer(base), 4)) = uint32(uint32(len((element).F0)))
+		*(*uint32)(unsafe.Add(unsafe.Pointer(base), 0)) = uint32(uintptr(uintptr(utf81)))
+		utf82 := unsafe.Pointer(unsafe.StringData((element).F1))
+		pinner.Pin(utf82)
+		*(*uint32)(unsafe.Add(unsafe.Pointer(base), (3 * 4))) = uint32(uint32(len((element).F1)))
+		*(*uint32)(unsafe.Add(unsafe.Pointer(base), (2 * 4))) = uint32(uintptr(uintptr(utf82)))
+
+	}
+
+	data := unsafe.Pointer(unsafe.SliceData((request).Body))
+	pinner.Pin(data)
+	var option int32
+	var option3 int64
+	switch (request).TimeoutMs.Tag() {
+	case witTypes.OptionNone:
+
+		option = int32(0)
+		option3 = 0
+	case witTypes.OptionSome:
+		payload := (request).TimeoutMs.Some()
+
+		option = int32(1)
+		option3 = int64(payload)
+	default:
+		panic("unreachable")
+	}
+	result4 := wasm_import_start(uintptr(utf8), uint32(len((request).Method)), uintptr(utf80), uint32(len((request).Url)), uintptr(result), length, uintptr(data), uint32(len((request).Body)), option, option3)
+	return uint32(result4)
+
+}
+
+//go:wasmimport outboxd:plugin/http@1.3.0 wait
+func wasm_import_wait(arg0 int32, arg1 int64, arg2 uintptr)
+
+func Wait(timeoutMs witTypes.Option[uint64]) witTypes.Option[witTypes.Tuple2[uint32, witTypes.Result[Response, HttpError]]] {
+	pinner := &runtime.Pinner{}
+	defer pinner.Unpin()
+
+	returnArea := uintptr(witRuntime.Allocate(pinner, (8 * 4), 4))
+	var option int32
+	var option0 int64
+	switch timeoutMs.Tag() {
+	case witTypes.OptionNone:
+
+		option = int32(0)
+		option0 = 0
+	case witTypes.OptionSome:
+		payload := timeoutMs.Some()
+
+		option = int32(1)
+		option0 = int64(payload)
+	default:
+		panic("unreachable")
+	}
+	wasm_import_wait(option, option0, returnArea)
+	var option6 witTypes.Option[witTypes.Tuple2[uint32, witTypes.Result[Response, HttpError]]]
+	switch uint8(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), 0))) {
+	case 0:
+
+		option6 = witTypes.None[witTypes.Tuple2[uint32, witTypes.Result[Response, HttpError]]]()
+	case 1:
+		var result5 witTypes.Result[Response, HttpError]
+		switch uint8(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (2 * 4)))) {
+		case 0:
+			result := make([]witTypes.Tuple2[string, string], 0, *(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (5 * 4))))
+			for index := 0; index < int(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (5 * 4)))); index++ {
+				base := unsafe.Add(unsafe.Pointer(uintptr(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (4 * 4))))), index*(4*4))
+				value := unsafe.String((*uint8)(unsafe.Pointer(uintptr(*(*uint32)(unsafe.Add(unsafe.Pointer(base), 0))))), *(*uint32)(unsafe.Add(unsafe.Pointer(base), 4)))
+				value1 := unsafe.String((*uint8)(unsafe.Pointer(uintptr(*(*uint32)(unsafe.Add(unsafe.Pointer(base), (2 * 4)))))), *(*uint32)(unsafe.Add(unsafe.Pointer(base), (3 * 4))))
+
+				result = append(result, witTypes.Tuple2[string, string]{F0: value, F1: value1})
+			}
+
+			value2 := unsafe.Slice((*uint8)(unsafe.Pointer(uintptr(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (6 * 4)))))), *(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (7 * 4))))
+
+			result5 = witTypes.Ok[Response, HttpError](Response{Status: uint16(uint16(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (3 * 4))))), Headers: result, Body: value2})
+		case 1:
+			var variant HttpError
+			switch uint8(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (3 * 4)))) {
+			case 0:
+				value3 := unsafe.String((*uint8)(unsafe.Pointer(uintptr(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (4 * 4)))))), *(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (5 * 4))))
+
+				variant = MakeHttpErrorDenied(value3)
+
+			case 1:
+
+				variant = MakeHttpErrorDns()
+
+			case 2:
+
+				variant = MakeHttpErrorConnect()
+
+			case 3:
+
+				variant = MakeHttpErrorTls()
+
+			case 4:
+
+				variant = MakeHttpErrorTimeout()
+
+			case 5:
+
+				variant = MakeHttpErrorTooLarge()
+
+			case 6:
+				value4 := unsafe.String((*uint8)(unsafe.Pointer(uintptr(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (4 * 4)))))), *(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (5 * 4))))
+
+				variant = MakeHttpErrorProtocol(value4)
+
+			default:
+				panic("unreachable")
+			}
+
+			result5 = witTypes.Err[Response, HttpError](variant)
+		default:
+			panic("unreachable")
+		}
+
+		option6 = witTypes.Some[witTypes.Tuple2[uint32, witTypes.Result[Response, HttpError]]](witTypes.Tuple2[uint32, witTypes.Result[Response, HttpError]]{F0: uint32(*(*int32)(unsafe.Add(unsafe.Pointer(returnArea), 4))), F1: result5})
+	default:
+		panic("unreachable")
+	}
+	result7 := option6
+	return result7
+
+}
+
+//go:wasmimport outboxd:plugin/http@1.3.0 abort
+func wasm_import_abort(arg0 int32)
+
+func Abort(id uint32) {
+
+	wasm_import_abort(int32(id))
 
 }

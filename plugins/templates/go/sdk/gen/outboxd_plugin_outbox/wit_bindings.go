@@ -10,7 +10,7 @@
 //     wasi:sockets@0.2.12
 //     wasi:cli@0.2.12
 //     wasi:http@0.2.12
-//     outboxd:plugin@1.2.0
+//     outboxd:plugin@1.3.0
 
 package outboxd_plugin_outbox
 
@@ -32,7 +32,7 @@ type NewMessage struct {
 	DelayMs uint64
 }
 
-//go:wasmimport outboxd:plugin/outbox@1.2.0 publish
+//go:wasmimport outboxd:plugin/outbox@1.3.0 publish
 func wasm_import_publish(arg0 uintptr, arg1 uint32, arg2 int32, arg3 uintptr, arg4 uint32, arg5 uintptr, arg6 uint32, arg7 uintptr, arg8 uint32, arg9 int64)
 
 func Publish(message NewMessage) {

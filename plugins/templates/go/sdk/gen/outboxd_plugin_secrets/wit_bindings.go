@@ -10,7 +10,7 @@
 //     wasi:sockets@0.2.12
 //     wasi:cli@0.2.12
 //     wasi:http@0.2.12
-//     outboxd:plugin@1.2.0
+//     outboxd:plugin@1.3.0
 
 package outboxd_plugin_secrets
 
@@ -31,7 +31,7 @@ const (
 // Why signing failed.
 type SignError = uint8
 
-//go:wasmimport outboxd:plugin/secrets@1.2.0 hmac-sha256
+//go:wasmimport outboxd:plugin/secrets@1.3.0 hmac-sha256
 func wasm_import_hmac_sha256(arg0 uintptr, arg1 uint32, arg2 uintptr, arg3 uint32, arg4 uintptr)
 
 func HmacSha256(secret string, data []uint8) witTypes.Result[[]uint8, SignError] {
@@ -61,7 +61,7 @@ func HmacSha256(secret string, data []uint8) witTypes.Result[[]uint8, SignError]
 
 }
 
-//go:wasmimport outboxd:plugin/secrets@1.2.0 ed25519
+//go:wasmimport outboxd:plugin/secrets@1.3.0 ed25519
 func wasm_import_ed25519(arg0 uintptr, arg1 uint32, arg2 uintptr, arg3 uint32, arg4 uintptr)
 
 func Ed25519(secret string, data []uint8) witTypes.Result[[]uint8, SignError] {
@@ -88,5 +88,80 @@ func Ed25519(secret string, data []uint8) witTypes.Result[[]uint8, SignError] {
 	}
 	result1 := result
 	return result1
+
+}
+
+//go:wasmimport outboxd:plugin/secrets@1.3.0 sign
+func wasm_import_sign(arg0 uintptr, arg1 uint32, arg2 uintptr, arg3 uint32, arg4 uintptr, arg5 uint32, arg6 uintptr)
+
+func Sign(secret string, algorithm string, data []uint8) witTypes.Result[[]uint8, string] {
+	pinner := &runtime.Pinner{}
+	defer pinner.Unpin()
+
+	returnArea := uintptr(witRuntime.Allocate(pinner, (3 * 4), 4))
+	utf8 := unsafe.Pointer(unsafe.StringData(secret))
+	pinner.Pin(utf8)
+	utf80 := unsafe.Pointer(unsafe.StringData(algorithm))
+	pinner.Pin(utf80)
+	data1 := unsafe.Pointer(unsafe.SliceData(data))
+	pinner.Pin(data1)
+	wasm_import_sign(uintptr(utf8), uint32(len(secret)), uintptr(utf80), uint32(len(algorithm)), uintptr(data1), uint32(len(data)), returnArea)
+	var result witTypes.Result[[]uint8, string]
+	switch uint8(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), 0))) {
+	case 0:
+		value := unsafe.Slice((*uint8)(unsafe.Pointer(uintptr(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), 4))))), *(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (2 * 4))))
+
+		result = witTypes.Ok[[]uint8, string](value)
+	case 1:
+		value2 := unsafe.String((*uint8)(unsafe.Pointer(uintptr(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), 4))))), *(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (2 * 4))))
+
+		result = witTypes.Err[[]uint8, string](value2)
+	default:
+		panic("unreachable")
+	}
+	result3 := result
+	return result3
+
+}
+
+//go:wasmimport outboxd:plugin/secrets@1.3.0 read
+func wasm_import_read(arg0 uintptr, arg1 uint32, arg2 uintptr)
+
+func Read(secret string) witTypes.Result[string, string] {
+	pinner := &runtime.Pinner{}
+	defer pinner.Unpin()
+
+	returnArea := uintptr(witRuntime.Allocate(pinner, (3 * 4), 4))
+	utf8 := unsafe.Pointer(unsafe.StringData(secret))
+	pinner.Pin(utf8)
+	wasm_import_read(uintptr(utf8), uint32(len(secret)), returnArea)
+	var result witTypes.Result[string, string]
+	switch uint8(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), 0))) {
+	case 0:
+		value := unsafe.String((*uint8)(unsafe.Pointer(uintptr(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), 4))))), *(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (2 * 4))))
+
+		result = witTypes.Ok[string, string](value)
+	case 1:
+		value0 := unsafe.String((*uint8)(unsafe.Pointer(uintptr(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), 4))))), *(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (2 * 4))))
+
+		result = witTypes.Err[string, string](value0)
+	default:
+		panic("unreachable")
+	}
+	result1 := result
+	return result1
+
+}
+
+//go:wasmimport outboxd:plugin/secrets@1.3.0 set-marker
+func wasm_import_set_marker(arg0 uintptr, arg1 uint32)
+
+func SetMarker(marker string) {
+	pinner := &runtime.Pinner{}
+	defer pinner.Unpin()
+
+	utf8 := unsafe.Pointer(unsafe.StringData(marker))
+	pinner.Pin(utf8)
+	wasm_import_set_marker(uintptr(utf8), uint32(len(marker)))
 
 }

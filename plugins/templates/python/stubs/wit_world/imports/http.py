@@ -85,3 +85,20 @@ def send(request: Request) -> Response:
     Raises: `componentize_py_types.Err(wit_world.imports.http.HttpError)`
     """
     raise NotImplementedError
+def start(request: Request) -> int:
+    """
+    Queues a request and returns its ID. Requests are sent in order, up to `limits.requests_at_once` at a time, while
+    the plugin is in `wait` or `send`. Those that are left when the call ends are aborted.
+    """
+    raise NotImplementedError
+def wait(timeout_ms: Optional[int]) -> Optional[Tuple[int, Result[Response, HttpError]]]:
+    """
+    Returns the ID and the result of a request that has finished. Returns none after the timeout, in milliseconds, or if
+    no request is left.
+    """
+    raise NotImplementedError
+def abort(id: int) -> None:
+    """
+    Gives up on a request. Its target may have received it.
+    """
+    raise NotImplementedError

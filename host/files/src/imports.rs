@@ -1,0 +1,131 @@
+//! Finds and reads the files that a source plugin imports.
+//!
+//! Like `source.rs`, this searches the text. A file that it finds by mistake is never run, and the engine reports one
+//! that is missing.
+
+use std::io;
+use std::path::Path;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::file::read_regular;
+use crate::source::{SOURCE_BYTES_MAX, is_source};
+
+/// The most files that one plugin may import, directly or not.
+const IMPORTS_MAX: usize = 64;
+
+/// A file that a source plugin imports.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Import {
+    /// Relative to the plugin's folder.
+    pub(crate) path: String,
+    pub(crate) text: String,
+    pub(crate) signature: Option<String>,
+}
+
+/// Returns the form that [`crate::Content::code`] and the engine take.
+pub(crate) fn encode(imports: &[Import]) -> Bytes {
+    if imports.is_empty() { Bytes::new() } else { serde_json::to_vec(imports).unwrap_or_default().into() }
+}
+
+pub(crate) fn decode(code: &[u8]) -> Vec<Import> {
+    serde_json::from_slice(code).unwrap_or_default()
+}
+
+/// Reads the files that the source file at `path` imports, directly or not, without their signatures.
+pub(crate) fn read(path: &Path, source: &[u8]) -> io::Result<Vec<Import>> {
+    let (folder, name) = (path.with_file_name("."), path.file_name().unwrap_or_default().to_string_lossy());
+    let mut left = paths_in(&name, &String::from_utf8_lossy(source));
+    let mut imports: Vec<Import> = Vec::new();
+    while let Some(path) = left.pop() {
+        let Ok(file) = folder.join(&path).canonicalize() else { continue };
+        if path == name || imports.iter().any(|import| import.path == path) {
+            continue;
+        }
+        let invalid = |why: &str| io::Error::other(format!("cannot import {path:?}: {why}"));
+        if !file.starts_with(folder.canonicalize()?) {
+            return Err(invalid("it links to a file outside the plugin folder"));
+        }
+        if imports.len() == IMPORTS_MAX {
+            return Err(invalid(&format!("a plugin can import at most {IMPORTS_MAX} files; create a project instead")));
+        }
+        let bytes = read_regular(&file, SOURCE_BYTES_MAX).map_err(|error| invalid(&error.to_string()))?;
+        let text = String::from_utf8(bytes).map_err(|_| invalid("it is not valid UTF-8; save it as UTF-8"))?;
+        left.extend(paths_in(&path, &text));
+        imports.push(Import { path, text, signature: None });
+    }
+    imports.sort_by(|a, b| a.path.cmp(&b.path));
+    Ok(imports)
+}
+
+/// Returns the source files inside the folder that `text`, the content of `file`, imports at run time.
+fn paths_in(file: &str, text: &str) -> Vec<String> {
+    let quotes = text.match_indices(['"', '\'']).filter(|(at, _)| text[at + 1..].starts_with('.'));
+    let specifiers =
+        quotes.filter(|(at, _)| is_import(&text[..*at])).filter_map(|(at, quote)| text[at + 1..].split(quote).next());
+    specifiers.filter_map(|specifier| resolve(file, specifier)).filter(|path| is_source(Path::new(path))).collect()
+}
+
+/// Returns whether a string that follows `before` names an import. Types need no file at run time.
+fn is_import(before: &str) -> bool {
+    let before = before.trim_end();
+    if !before.ends_with("from") && !before.ends_with("import") {
+        return false;
+    }
+    let Some(start) = before.rfind("import ").max(before.rfind("export ")).filter(|_| before.ends_with("from")) else {
+        return !is_in_comment(before);
+    };
+    let clause = before[start + "import ".len()..].trim_start();
+    let names = clause.strip_prefix('{').and_then(|rest| rest.split('}').next());
+    let are_types =
+        |names: &str| names.split(',').map(str::trim).all(|name| name.is_empty() || name.starts_with("type "));
+    let is_type = clause.starts_with("type ")
+        || clause.starts_with("type{")
+        || names.is_some_and(|names| names.contains("type ") && are_types(names));
+    !is_type && !is_in_comment(&before[..start])
+}
+
+fn is_in_comment(before: &str) -> bool {
+    let line = before.rsplit(['\n', '\r']).next().unwrap_or_default().trim_start();
+    line.starts_with("//") || (line.starts_with(['*', '/']) && !line.contains("*/"))
+}
+
+/// Returns the path of a relative import, or `None` if it leaves the folder.
+fn resolve(file: &str, specifier: &str) -> Option<String> {
+    let mut path: Vec<&str> = file.split('/').collect();
+    path.pop();
+    for segment in specifier.split('/') {
+        match segment {
+            "." | "" => {}
+            ".." => drop(path.pop()?),
+            _ => path.push(segment),
+        }
+    }
+    Some(path.join("/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn relative_imports_of_values_are_found() {
+        for (text, expected) in [
+            ("import { a,\r\n b } from './_money.ts';", Some("lib/_money.ts")),
+            ("import{a}from\"../b.js\"", Some("b.js")),
+            ("import './setup.mjs'", Some("lib/setup.mjs")),
+            ("export * from './c/d.ts'", Some("lib/c/d.ts")),
+            ("import { type A, b } from './b.ts'", Some("lib/b.ts")),
+            ("import type { A } from './types.ts'", None),
+            ("import { type A, type B, } from './types.ts'", None),
+            ("// import { a } from './old.ts'", None),
+            (" * import { a } from './old.ts'", None),
+            ("import a from '../../outside.ts'", None),
+            ("import a from './orders.toml'", None),
+            ("const file = './a.ts'", None),
+        ] {
+            assert_eq!(paths_in("lib/orders.ts", text), Vec::from_iter(expected), "{text}");
+        }
+    }
+}

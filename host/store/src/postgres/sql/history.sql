@@ -1,0 +1,4 @@
+-- The history of a message as it is stored: $1 id.
+select coalesce(m.history::text, '[]') as history
+from {table} as m
+where m.id = $1

@@ -1,0 +1,32 @@
+// Placeholders, signatures and readable secrets.
+import type { JwtOptions } from 'outboxd';
+import { host, requireMessage, requireRelay, state } from '../host.ts';
+import { decode, encode } from '../web/bytes.ts';
+import { stringify } from './messages.ts';
+
+export function secret(name: string): string {
+  return host.placeholder(String(name));
+}
+
+export function readSecret(name: string): string {
+  requireRelay('readSecret()');
+  state.hasSecrets = true;
+  return host.readSecret(String(name));
+}
+
+export function signJwt(claims: object, { secret, algorithm, header }: JwtOptions): string {
+  requireMessage('signJwt()');
+  if (host.findPlaceholder(`${secret}`) !== undefined) throw new TypeError("signJwt needs the secret's name, not secret(name)");
+  const base64 = (bytes: Uint8Array): string => bytes.toBase64({ alphabet: 'base64url', omitPadding: true });
+  const parts = [{ typ: 'JWT', ...header, alg: algorithm }, claims].map((part) => base64(encode(stringify('token', part) ?? '')));
+  state.hasSecrets = true;
+  return [...parts, base64(host.sign(`${secret}`, `${algorithm}`, encode(parts.join('.'))))].join('.');
+}
+
+/** A signature made with a placeholder would look valid, and the receiver would reject it. */
+export function requireKey(key: Uint8Array): void {
+  if (host.findPlaceholder(decode(key)) === undefined) return;
+  throw new TypeError(
+    'the key is a placeholder, not the secret: pass readSecret(name), or sign with hmacSha256 from "outboxd:plugin/secrets@1.3.0"',
+  );
+}

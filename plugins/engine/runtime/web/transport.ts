@@ -1,0 +1,89 @@
+// Sends the requests of `fetch` through the event loop, and follows their redirects if the caller asks for that.
+import { abortRequest, awaitRequest, now } from '../event_loop.ts';
+import type { Exchanged, Pairs } from '../host.ts';
+import { host, requireMessage, state } from '../host.ts';
+import { noResponse, retry, tagOf } from '../sdk/failures.ts';
+import type { Outgoing } from '../sdk/requests.ts';
+import { headerOf, start } from '../sdk/requests.ts';
+import type { AbortSignal } from './abort.ts';
+import { deadlines } from './abort.ts';
+
+export const REDIRECTS = [301, 302, 303, 307, 308];
+const REDIRECTS_MAX = 20;
+/** Any other header may be a credential or a signature. */
+const FOR_ANY_ORIGIN = ['accept', 'accept-language', 'content-type', 'idempotency-key', 'range', 'user-agent'];
+const OF_THE_BODY = ['content-encoding', 'content-language', 'content-location', 'content-type'];
+/** The host's timeout ends this much before the signal's timer, whose clock is coarse. */
+const HEAD_START_MS = 2;
+
+export interface Followed extends Outgoing {
+  headers: Pairs;
+  body: Uint8Array;
+}
+
+/** If the handler doesn't catch an error of this function, its cause makes it a retry. */
+export function send(outgoing: Outgoing, signal: AbortSignal | undefined): Promise<Exchanged> {
+  const deadline = signal && deadlines.get(signal);
+  const timeoutMs = deadline && Math.ceil(deadline.dueMs - now());
+  if (deadline && (timeoutMs as number) <= 0) deadline.expire();
+  if (signal?.aborted) throw signal.reason;
+  const id = start(outgoing, timeoutMs && Math.max(timeoutMs - HEAD_START_MS, 1));
+
+  return new Promise((resolve, reject) => {
+    const onAbort =
+      signal &&
+      ((): void => {
+        abortRequest(id);
+        reject(withCause(signal.reason));
+      });
+    if (onAbort) signal.addEventListener('abort', onAbort);
+    awaitRequest(id, (result) => {
+      if (onAbort) signal.removeEventListener('abort', onAbort);
+      if (Array.isArray(result)) return resolve(result);
+      if (deadline && tagOf(result) === 'timeout' && deadline.dueMs - now() <= 2 * HEAD_START_MS) {
+        deadline.expire();
+        return reject(withCause(signal.reason));
+      }
+      const cause = noResponse(result);
+      reject(new TypeError(`fetch failed: ${cause.message}`, { cause }));
+    });
+  });
+}
+
+function withCause(reason: unknown): unknown {
+  if (reason instanceof Error && reason.cause === undefined) Reflect.set(reason, 'cause', retry(reason.message));
+  return reason;
+}
+
+/** Returns the last request, and its response. The host checks each one against the grants. */
+export async function follow(first: Followed, signal: AbortSignal | undefined): Promise<[Followed, Exchanged]> {
+  requireMessage('sending a request');
+  let request: Followed = { ...first, key: host.nextKey(first.method, first.url, first.body) };
+  for (let count = 0; count <= REDIRECTS_MAX; count += 1) {
+    const response = await send(request, signal);
+    const location = REDIRECTS.includes(response[0]) ? headerOf(host.unpackHeaders(response[1]), 'location') : undefined;
+    if (location === undefined) return [request, response];
+    request = redirected(request, response[0], location);
+  }
+  throw failed(`more than ${REDIRECTS_MAX} redirects`);
+}
+
+function redirected(request: Followed, status: number, location: string): Followed {
+  // The origin is unknown if a secret names it.
+  const from = host.parseUrl(request.url, undefined);
+  const to = host.parseUrl(location, from?.href);
+  if (!to) throw failed(`the redirect to ${JSON.stringify(location)} cannot be followed`);
+  let { method, headers, body } = request;
+  if ((status === 303 && method !== 'HEAD') || (status < 303 && method === 'POST')) {
+    [method, headers, body] = ['GET', headers.filter(([name]) => !OF_THE_BODY.includes(name)), new Uint8Array()];
+  }
+  if (to.origin !== from?.origin) {
+    if (body.length > 0 && state.hasSecrets) throw failed(`a body that may contain a secret is not redirected to ${to.origin}`);
+    headers = headers.filter(([name, value]) => FOR_ANY_ORIGIN.includes(name) && host.findPlaceholder(value) === undefined);
+  }
+  return { method, url: to.href, headers, body, key: request.key };
+}
+
+export function failed(why: string): TypeError {
+  return new TypeError(`fetch failed: ${why}`, { cause: retry(why) });
+}

@@ -1,0 +1,72 @@
+//! Placeholders that no message can guess, and the other uses of secrets. `runtime/host.ts` has the functions' types.
+
+use std::cell::RefCell;
+
+use rquickjs::{Ctx, Exception, Object, Result};
+
+use crate::bindings::outboxd::plugin::secrets;
+use crate::bindings::wasi::random::random;
+use crate::values::{self, Bytes, Text};
+
+const OPEN: &str = "{{secret:";
+const CLOSE: &str = "}}";
+
+thread_local! {
+    /// `None` if the plugin's code writes `{{secret:NAME}}` itself. Empty until a placeholder is needed.
+    static MARKER: RefCell<Option<String>> = const { RefCell::new(None) };
+}
+
+pub fn define(host: &Object<'_>) -> Result<()> {
+    values::define(host, "placeholder", |name: Text| placeholder(&name.0))?;
+    values::define(host, "findPlaceholder", |text: Text| {
+        MARKER.with_borrow(|marker| find(marker.as_deref(), &text.0))
+    })?;
+    values::define(host, "readSecret", |ctx: Ctx<'_>, name: Text| {
+        secrets::read(&name.0).map_err(|why| Exception::throw_message(&ctx, &why))
+    })?;
+    values::define(host, "sign", |ctx: Ctx<'_>, name: Text, algorithm: Text, data: Bytes| {
+        secrets::sign(&name.0, &algorithm.0, &data.0).map(Bytes).map_err(|why| Exception::throw_message(&ctx, &why))
+    })
+}
+
+/// Uses a marker, unless the code needs the host to fill in `{{secret:NAME}}`.
+pub fn choose_form<'a>(mut modules: impl Iterator<Item = &'a [u8]>) {
+    // Bytecode has a string in Latin-1, or else in UTF-16.
+    let wide: Vec<u8> = OPEN.bytes().flat_map(|byte| [byte, 0]).collect();
+    let has_literal = |code: &[u8]| {
+        let mut braces = code.iter().enumerate().filter(|(_, byte)| **byte == b'{');
+        braces.any(|(at, _)| code[at..].starts_with(OPEN.as_bytes()) || code[at..].starts_with(&wide))
+    };
+    MARKER.set((!modules.any(has_literal)).then(String::new));
+}
+
+pub fn begin_call() {
+    MARKER.with_borrow(|marker| marker.as_deref().map(secrets::set_marker));
+}
+
+/// Gives the placeholders in a setting the form that the host fills in.
+pub fn with_marker(setting: String) -> String {
+    let Some((before, rest)) = setting.split_once(OPEN) else { return setting };
+    let Some((name, after)) = rest.split_once(CLOSE) else { return setting };
+    [before, &placeholder(name), &with_marker(after.into())].concat()
+}
+
+pub fn without_marker(text: &str) -> String {
+    MARKER.with_borrow(|marker| text.replace(marker.as_deref().unwrap_or_default(), ""))
+}
+
+fn placeholder(name: &str) -> String {
+    MARKER.with_borrow_mut(|marker| {
+        let Some(marker) = marker else { return [OPEN, name, CLOSE].concat() };
+        if marker.is_empty() {
+            *marker = format!("secret{:016x}{:08x}", random::get_random_u64(), random::get_random_u64() as u32);
+            secrets::set_marker(marker);
+        }
+        [marker, name, marker].concat()
+    })
+}
+
+/// Returns the offset of the first placeholder.
+fn find(marker: Option<&str>, text: &str) -> Option<usize> {
+    Some(marker.unwrap_or(OPEN)).filter(|open| !open.is_empty()).and_then(|open| text.find(open))
+}

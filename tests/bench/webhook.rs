@@ -52,17 +52,17 @@ pub async fn measure(
     let (mut all, mut beside_peer) = (vec![], vec![]);
     for _ in 0..rounds {
         let bare = sent(&target, messages, bare_loop(&target.url, messages)).await;
-        let fresh = relay(&filled().await, &target, messages, "").await;
+        let fresh = relay(&filled().await, &target, messages, "instances.reuse = 1").await;
         let wide = relay(&filled().await, &target, messages, "limits.concurrency = 64").await;
         let before = guest_seconds(metrics);
-        let reused = relay(&filled().await, &target, messages, "instances.reuse = 1000").await;
+        let reused = relay(&filled().await, &target, messages, "").await;
         let guest_cpu = (guest_seconds(metrics) - before) * 1e6 / messages as f64;
         let native = drain(&filled().await, Arc::new(Native), messages, 1).await;
         all.push(Round { bare, fresh, wide, reused, native, guest_cpu });
         if with_peer {
             let peer =
                 peers::drain(&stage.postgres.database(), "graphile-worker", messages, &[&target.url, KEY, PAYLOAD]);
-            beside_peer.push((fresh, peer.expect("graphile-worker runs")));
+            beside_peer.push((reused, peer.expect("graphile-worker runs")));
             assert_eq!(target.received(), messages);
         }
     }
@@ -90,10 +90,10 @@ fn add_rounds(report: &mut Report, all: &[Round]) {
         );
     };
     sender("bare loop", |round| round.bare, None);
-    sender("relay", |round| round.fresh, Some("at most 90"));
+    sender("relay", |round| round.reused, Some("at most 90"));
     sender("64 at once", |round| round.wide, Some("at most 90"));
-    sender("with reuse", |round| round.reused, None);
-    report.add("webhook, CPU over the bare loop's", each(all, |round| round.fresh.own_cpu / round.bare.own_cpu), "x");
+    sender("with fresh instances", |round| round.fresh, None);
+    report.add("webhook, CPU over the bare loop's", each(all, |round| round.reused.own_cpu / round.bare.own_cpu), "x");
     report.add(
         "webhook, 64 at once, CPU over the bare loop's",
         each(all, |round| round.wide.own_cpu / round.bare.own_cpu),
@@ -102,7 +102,7 @@ fn add_rounds(report: &mut Report, all: &[Round]) {
 
     let mut part =
         |name: &str, cpu: fn(&Round) -> f64| report.add(format!("webhook's part: {name}"), each(all, cpu), CPU);
-    part("instance", |round| round.fresh.own_cpu - round.reused.own_cpu);
+    part("a fresh instance", |round| round.fresh.own_cpu - round.reused.own_cpu);
     part("guest", |round| round.guest_cpu);
     part("egress", |round| round.reused.own_cpu - round.guest_cpu - round.native.own_cpu);
     part("relay", |round| round.native.own_cpu);

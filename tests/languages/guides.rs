@@ -56,6 +56,7 @@ fn rust() {
             ("panic", "fault", "panic: boom, at src/lib.rs:"),
             ("print", "fault", "the end of the output"),
             ("ping", "cancel", "+PONG"),
+            ("sign-a-token", "cancel", "22RG3VlPscZr with a key of 11 bytes"),
             ("exit", "fault", "called exit(0) before answering"),
             ("elsewhere", "retry", "denied: https://elsewhere.example"),
         ],
@@ -157,6 +158,10 @@ fn python() {
             ("ask-elsewhere", "retry", "no answer: denied"),
             ("forget-an-await", "fault", "coroutine 'two' was never awaited; write `await` before its call"),
             ("exit", "fault", "SystemExit: 0"),
+            ("sign-a-token", "cancel", "4uf27E8eqwMf with a key of 11 bytes"),
+            ("lose-a-thread", "fault", "cannot start the thread"),
+            ("fail-inside-asyncio-run", "fault", "LookupError: lost"),
+            ("sign-with-a-placeholder", "fault", "the key is a placeholder, not the secret"),
             ("use-the-runtime", "cancel", "checked; the key is 4ce72e36-7680-5297-9bb7-2c7085056e85"),
         ],
     });
@@ -218,8 +223,12 @@ fn works(language: &Language) {
     let redis = Redis::start();
     let stage = Stage::postgres();
     let receiver = Receiver::start();
-    let peers = format!("tcp = [\"{0}\"]\n[brokers]\nevents = {{ url = \"redis://{0}\" }}\n", redis.address());
-    stage.configure(&(peers + "[secrets]\nBILLING_KEY = { env = \"BILLING_KEY\" }"));
+    std::fs::write(stage.path().join("jwt-key"), "signing-key").expect("written");
+    let peers = format!(
+        "read_secrets = ['JWT_KEY']\ntcp = [\"{0}\"]\n[brokers]\nevents = {{ url = \"redis://{0}\" }}\n",
+        redis.address()
+    );
+    stage.configure(&(peers + "[secrets]\nJWT_KEY = { file = 'jwt-key' }\nBILLING_KEY = { env = \"BILLING_KEY\" }"));
     follow_the_page(language, &stage, &receiver);
     grant_more(&stage, &receiver, (language.page == RUST).then_some(&redis));
     mistakes_are_named(&stage, language.mistakes);
@@ -266,7 +275,11 @@ fn replace_handler(language: &Language, project: &Path) {
         ("\nstruct Order", "\npub struct Order"),
     ];
     let template = exported.iter().fold(template, |text, (own, exported)| text.replace(own, exported));
-    for (file, text) in std::iter::once(&(to, &*template)).chain(language.handler) {
+    let cases = [
+        ("orders.tests/waits-until-a-date.json", include_str!("guides/cases/waits-until-a-date.json")),
+        ("orders.tests/waits-without-a-time.json", include_str!("guides/cases/waits-without-a-time.json")),
+    ];
+    for (file, text) in std::iter::once(&(to, &*template)).chain(language.handler).chain(&cases) {
         let file = project.join(file);
         std::fs::create_dir_all(file.parent().expect("a folder")).expect("made");
         std::fs::write(file, text).expect("written");
@@ -291,7 +304,8 @@ fn run(stage: &Stage, tools: &[PathBuf], command: &str) {
 /// their settings and grants.
 fn grant_more(stage: &Stage, receiver: &Receiver, tcp_peer: Option<&Redis>) {
     let file = stage.plugins().join("orders.toml");
-    let grants = "[grants]\npublish = [\"mail.*\"]\nbrokers = { events = [\"payments\"] }\n";
+    let grants =
+        "[grants]\nread_secrets = ['JWT_KEY']\npublish = [\"mail.*\"]\nbrokers = { events = [\"payments\"] }\n";
     let mut manifest = std::fs::read_to_string(&file).expect("the manifest").replace("[grants]\n", grants);
     let target = receiver.url("");
     // The manifest ends with `[settings]`.

@@ -3,4 +3,7 @@
 mod engine;
 mod guides;
 mod ready;
+mod requests;
 mod sdk_batches;
+mod secrets;
+mod source;

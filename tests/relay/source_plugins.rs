@@ -231,7 +231,7 @@ fn a_new_source_plugin_passes_its_test_cases_and_replaces_no_file() {
     }
 
     let tested = stage.outboxd(&["plugin", "test", "plugins"]).ok();
-    assert!(tested.matches("ok      ").count() == 10 && !tested.contains("WARNING"), "{tested}");
+    assert!(tested.matches("ok      ").count() == 6 && !tested.contains("WARNING"), "{tested}");
     assert!(stage.plugins().join("outboxd.d.ts").exists());
     assert_eq!(fs::read_to_string(stage.plugins().join("tsconfig.json")).expect("read"), "mine");
     for (args, code, words) in [
@@ -316,4 +316,77 @@ fn plugin_dev_builds_and_tests_after_each_save_and_survives_failures() {
     save(&stage, "app.js", logs("fixed"));
     dev.wait_for_log("passed in ");
     assert!(dev.log().contains("it is not a snapshot"), "{}", dev.log());
+}
+
+#[test]
+fn a_change_of_an_imported_file_is_a_new_version_and_a_broken_one_keeps_the_last() {
+    let stage = Stage::sqlite();
+    let word = |word: &str| {
+        format!("\u{feff}import type {{ Text }} from '../_money.ts';\r\nexport const word: Text = '{word}';")
+    };
+    fs::create_dir(stage.plugins().join("_lib")).expect("created");
+    save(&stage, "_lib/words.ts", word("first"));
+    save(
+        &stage,
+        "_money.ts",
+        "import { word } from './_lib/words.ts';\nexport const text: string = `${word} version`;",
+    );
+    let imports = "import { text } from './_money.ts';\nimport './_lib/words.ts';\nimport { log } from 'outboxd';";
+    save(&stage, "orders.js", format!("{imports}\nexport function handle() {{ log(text); }}"));
+    let relay = stage.relay();
+    is_served_by(&stage, &relay, "first version");
+
+    save(&stage, "_lib/words.ts", word("second"));
+    assert!(wait_for(PATIENCE, || relay.log().matches("plugin=orders digest=").count() == 2), "{}", relay.log());
+    is_served_by(&stage, &relay, "second version");
+
+    save(&stage, "_money.ts", "\nexport const text = ;");
+    relay.wait_for_log("plugin orders.js is not loaded: _money.ts:2:");
+    relay.terminate();
+    is_served_by(&stage, &stage.relay(), "second version");
+}
+
+#[test]
+fn only_source_files_inside_the_plugin_folder_can_be_imported() {
+    let stage = Stage::sqlite();
+    fs::write(stage.path().join("outside.js"), "").expect("written");
+    std::os::unix::fs::symlink("../outside.js", stage.plugins().join("_link.js")).expect("linked");
+    save(&stage, "_cycle.js", "import './orders.js';");
+    for (import, error) in [
+        ("../outside.js", "orders.js:1:8: cannot import \"../outside.js\": it is outside the plugin folder"),
+        ("./_lib/../../outside.js", "cannot import"),
+        ("./_link.js", "it links to a file outside the plugin folder"),
+        ("./_cycle", "there is no such source file; write its full name"),
+        ("./_cycle.js", "_cycle.js:1:8: cannot import \"./orders.js\": the imports form a cycle"),
+    ] {
+        save(&stage, "orders.js", format!("import '{import}';\nexport function handle() {{}}"));
+
+        let printed = stage.outboxd(&["plugin", "invoke", "plugins/orders.js", "--payload", "{}"]).fails(1);
+
+        assert!(printed.contains(error), "{import}: {printed}");
+    }
+}
+
+#[test]
+fn a_failed_attempt_keeps_its_last_log_lines_without_secrets() {
+    let stage = Stage::any();
+    fs::write(stage.path().join("key"), "hunter2-hunter2").expect("written");
+    stage.configure("read_secrets = ['KEY']\n[secrets]\nKEY = { file = 'key' }");
+    save(&stage, "orders.toml", "grants.read_secrets = ['KEY']");
+    let source = "import { readSecret, retry } from 'outboxd';
+        export function handle({ attempt }) {
+          for (let line = 1; line <= 20; line++) console.log(`attempt ${attempt} line ${line} <b>`, readSecret('KEY'), 'x'.repeat(500));
+          if (attempt === 1) throw retry('busy', 1);
+        }";
+    save(&stage, "orders.js", source);
+    let (relay, id) = (relay_with_admin(&stage), stage.publish("orders", "{}"));
+    stage.wait_until(&id, "delivered");
+
+    let page = outboxd_test_support::http::get(&relay.admin(), &format!("/messages/{id}"));
+
+    assert!(page.contains("attempt 1 line 11 &lt;b&gt; [secret]") && page.contains("attempt 1 line 20"), "{page}");
+    for hidden in ["attempt 1 line 10", "attempt 2 line", "hunter2", &"x".repeat(200)] {
+        assert!(!page.contains(hidden), "{hidden}");
+    }
+    assert!(stage.outboxd(&["messages", "show", &id]).ok().contains("attempt 1 line 20"));
 }

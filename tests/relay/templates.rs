@@ -39,15 +39,15 @@ fn a_build_names_what_is_missing() {
         ("js", &[("node", "")], "esbuild is missing: run `npm install`"),
         ("python", &[], "componentize-py is missing: run `python3 -m venv .venv"),
         ("go", &[], "go is missing: install Go"),
-        ("go", &[("go", "")], "outboxd is missing: put it on your path"),
-        ("c", &[], "outboxd is missing: put it on your path"),
-        ("c", &[("outboxd", "")], "install clang, lld and wasi-libc"),
-        ("c", &[("outboxd", ""), ("clang", "exit 1")], "\"clang\" does not build for WASI"),
+        ("c", &[], "install clang, lld and wasi-libc"),
+        ("c", &[("clang", "exit 1")], "\"clang\" does not build for WASI"),
     ] {
         let stage = Stage::sqlite();
         stage.outboxd(&["plugin", "new", "orders", "--lang", lang]).ok();
 
-        let complaint = build_with(&stage, programs);
+        assert!(build_with(&stage, &[]).contains("outboxd is missing: put it on your path"));
+        let outboxd = concat!("exec '", env!("CARGO_BIN_EXE_outboxd"), "' \"$@\"");
+        let complaint = build_with(&stage, &[programs, &[("outboxd", outboxd)]].concat());
 
         assert!(complaint.contains(words), "{lang}: {complaint}");
     }

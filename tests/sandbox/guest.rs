@@ -12,7 +12,7 @@ use wit_parser::Resolve;
 const WORLD: &str = r#"
 package test:guests;
 world guest {
-    include outboxd:plugin/plugin-wasi-http@1.2.0;
+    include outboxd:plugin/plugin-wasi-http@1.3.0;
     import outboxd:script/code@1.0.0;
     import wasi:cli/environment@0.2.12;
     import wasi:cli/exit@0.2.12;
@@ -87,7 +87,8 @@ pub(crate) fn build(text: &str) -> Vec<u8> {
 }
 
 fn encode(text: &str) -> Vec<u8> {
-    let version = ["1.2.0", "1.1.0"].into_iter().find(|later| text.contains(&format!("@{later}"))).unwrap_or("1.0.0");
+    let version =
+        ["1.3.0", "1.2.0", "1.1.0"].into_iter().find(|later| text.contains(&format!("@{later}"))).unwrap_or("1.0.0");
     let text = text.replace("@1.0.0", &format!("@{version}"));
     let text = text.replace(&format!("script/code@{version}"), "script/code@1.0.0");
     let mut module = wat::parse_str(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));

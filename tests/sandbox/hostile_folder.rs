@@ -91,7 +91,7 @@ fn corpus() -> Vec<(&'static [u8], Lies, &'static str)> {
         // Bombs. `compiler` tries components that take long to compile.
         (b"nested-a-thousand-times", Bytes(nested(1000)), "exports nothing"),
         (b"too-many-locals", binary(&core(&format!("(func (local {}))", "i64 ".repeat(60_000)))), "locals"),
-        (b"too-many-segments", binary(&core(&format!("(memory 1) {}", "(data \"\")".repeat(100_001)))), "segments"),
+        (b"too-many-segments", binary(&core(&format!("(memory 1) {}", "(data \"x\")".repeat(100_001)))), "segments"),
         (b"larger-than-it-says", Bytes([build(OK), vec![1, 0xff, 0xff, 0xff, 0xff, 0x0f]].concat()), "truncated"),
         // Wrong manifests.
         (b"no-toml", under("topics = ["), "no-toml.toml:1"),

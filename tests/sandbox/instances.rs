@@ -26,6 +26,25 @@ async fn without_reuse_every_message_meets_a_fresh_instance() {
     }
 }
 
+/// The pool keeps a slot's pages and resets them, whether they are below or beyond what it keeps.
+#[tokio::test]
+async fn a_fresh_instance_sees_nothing_of_the_previous_messages_memory() {
+    let checks_then_fills = "(func $main (result i32) (local $at i32) (local $end i32)
+        (local.set $at (i32.const 32768))
+        (drop (memory.grow (i32.const 96)))
+        (local.set $end (i32.mul (memory.size) (i32.const 65536)))
+        (loop $pages
+          (if (i32.load (i32.add (local.get $at) (i32.const 4000))) (then unreachable))
+          (i32.store (i32.add (local.get $at) (i32.const 4000)) (i32.const 7))
+          (br_if $pages (i32.lt_u (local.tee $at (i32.add (local.get $at) (i32.const 4096))) (local.get $end))))
+        (call $ok))";
+    let plugin = load(checks_then_fills, "").await.unwrap();
+
+    for _ in 0..5 {
+        assert_eq!(call(&plugin, "{}").await.outcome, Outcome::Success);
+    }
+}
+
 #[tokio::test]
 async fn with_reuse_an_instance_serves_as_many_messages_as_the_manifest_says() {
     let plugin = load(COUNTS, "[instances]\nreuse = 3").await.unwrap();

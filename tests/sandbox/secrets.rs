@@ -136,14 +136,16 @@ async fn a_message_cannot_ask_for_a_secret_by_naming_it_in_its_url() {
 }
 
 #[tokio::test]
-async fn a_placeholder_in_a_body_is_not_filled() {
+async fn a_placeholder_in_a_body_is_sent_only_if_it_comes_from_the_message() {
     let server = echo();
     let manifest = format!("[grants]\nhosts = [\"{0}\"]\n[grants.secrets]\nAPI_KEY = [\"{0}\"]", server.url());
     let plugin = load(&sends_with("POST", &server.url(), &[], "{{secret:API_KEY}}", TELL), &manifest).await.unwrap();
 
-    call(&plugin, "{}").await;
+    let refused = call(&plugin, "{}").await;
+    call(&plugin, r#"{"note": "{{secret:API_KEY}}"}"#).await;
 
-    assert!(server.requests()[0].ends_with("{{secret:API_KEY}}"));
+    assert!(error(&refused.outcome).contains("cannot be filled in inside a body; use readSecret"), "{refused:?}");
+    assert!(matches!(&server.requests()[..], [request] if request.ends_with("{{secret:API_KEY}}")));
 }
 
 #[tokio::test]

@@ -79,3 +79,22 @@ async fn only_pinned_plugins_serve_if_pins_are_required() {
     assert!(entry(&host, "orders").error.unwrap().contains("not among its pins"), "the manifest counts too");
     assert!(host.handlers().route("bills").is_none());
 }
+
+#[tokio::test]
+async fn each_file_that_a_source_imports_needs_its_own_signature() {
+    let (dir, key) = (tempfile::tempdir().unwrap(), SigningKey::from_bytes(&[1; 32]));
+    let trust = Trust { minisign_key: Some(public(&key)), ..Trust::default() };
+    let write = |file: &str, text: &str| std::fs::write(dir.path().join(file), text).unwrap();
+    let admitted = || trust.admit("orders", &outboxd::plugin::read_one(&dir.path().join("orders.js")).unwrap().1);
+    let source = "import './_money.js';\nexport function handle() {}";
+    write("orders.js", source);
+    write("orders.js.minisig", &sign(&key, source.as_bytes()));
+    write("_money.js", "// first");
+    assert!(admitted().unwrap_err().ends_with("put _money.js.minisig beside it"));
+
+    write("_money.js.minisig", &sign(&key, b"// first"));
+    assert_eq!(admitted(), Ok(()));
+
+    write("_money.js", "// second");
+    assert!(admitted().unwrap_err().contains("_money.js.minisig does not match"));
+}

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use outboxd_core::failure::{Past, Pick, Position, Sleeper};
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, Settlement};
 use outboxd_store::{
-    ClaimTerms, Claimed, Due, MemoryStore, Note, Notes, OutboxRetries, OutboxStore, SleeperPage, StoreError, Wake,
+    ClaimTerms, Claimed, Due, MemoryStore, Notes, OutboxRetries, OutboxStore, SleeperPage, StoreError, Wake,
 };
 use tokio::time::{Instant, sleep};
 

@@ -27,6 +27,11 @@ fn deliver(message: &Message) -> Result<(), Failure> {
     handle(message, |order: Order, message| match order.word.as_deref() {
         None => handle(message, template::deliver),
         Some("two") => two(&setting("url")?),
+        Some("sign-a-token") => {
+            let token = outboxd_plugin::sign_jwt(&outboxd_plugin::json!({ "iss": "shop" }), "JWT_KEY", "HS256", &[("kid", "7")])?;
+            let (signature, key) = (token.rsplit('.').next().unwrap_or_default(), outboxd_plugin::read_secret("JWT_KEY")?);
+            Err(outboxd_plugin::cancel(format!("{} with a key of {} bytes", &signature[..12], key.len())))
+        }
         Some("invoice") => handle(message, invoice::deliver),
         Some("pay") => payment::deliver(message).and_then(|()| two(&setting("url")?)),
         Some("pass-on") => pass_on(&message.payload),

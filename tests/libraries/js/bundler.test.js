@@ -134,12 +134,28 @@ test('a package loads with unsupported modules, and throws when it calls them', 
       "old.crypto.createSign('RSA-SHA256')": missing('crypto.createSign'),
       "old.crypto.createHash('whirlpool')": missing('the hash "whirlpool"'),
       "old.crypto.createHmac('sha256', secret('KEY'))":
-        'secret() returns a placeholder, which is no key: sign with hmacSha256 from outboxd:plugin/secrets@1.1.0',
+        'the key is a placeholder, not the secret: pass readSecret(name), or sign with hmacSha256 from "outboxd:plugin/secrets@1.3.0"',
       "old.https.request({ host: '127.0.0.1', agent: new old.https.Agent({ cert: 'x' }) })": missing(
         'the option "cert" of http.request',
       ),
       'new old.self.WebSocket()': missing('WebSocket'),
       "new old.self.DOMParser().parseFromString('<a>b</a>', 'text/xml').documentElement.textContent": 'b',
+    },
+    { imports: "import old from './lib/index.js';", files: library(source) },
+  );
+});
+
+test('a package sees no stand-in for a function that it tests for, and gets undici, Atomics and form-data', async () => {
+  const source = `const http = require('http'), FormData = require('form-data'), undici = require('undici');
+    const form = new FormData();
+    form.append('file', Buffer.from([0, 255]));
+    module.exports = { validates: typeof http.validateHeaderName === 'function', form, undici, Atomics };`;
+  await assertValues(
+    {
+      'old.validates': false,
+      'old.form.getBuffer().includes(Buffer.from([13, 10, 0, 255, 13, 10]))': true,
+      "old.undici.request(setting('api'), { dispatcher: new old.undici.Agent() }).then(({ statusCode }) => statusCode)": 200,
+      '((array) => [old.Atomics.add(array, 0, 2), array[0]])(Int32Array.of(1))': [1, 3],
     },
     { imports: "import old from './lib/index.js';", files: library(source) },
   );

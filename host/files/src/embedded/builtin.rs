@@ -26,6 +26,15 @@ pub fn component_of(manifest: &str) -> Option<Bytes> {
     Some(known.map_or(Bytes::new(), |(_, component)| Bytes::from_static(component)))
 }
 
+/// Returns whether the manifest names a built-in plugin that keeps nothing between calls, and doesn't set `instances.reuse`.
+/// `builtin:redis` keeps its connections.
+pub fn reuses_instances_by_default(manifest: &str) -> bool {
+    plain_table(manifest).is_some_and(|table| {
+        let is_stateless = table.get("component").is_some_and(|name| name.as_str() != Some("builtin:redis"));
+        is_stateless && table.get("instances").and_then(|instances| instances.get("reuse")).is_none()
+    })
+}
+
 fn names_a_component(line: &str) -> bool {
     line.trim_start().strip_prefix("component").is_some_and(|rest| rest.trim_start().starts_with('='))
 }
@@ -46,6 +55,14 @@ pub fn check(name: &str) -> Result<(), String> {
 mod tests {
     use super::*;
     use crate::Content;
+
+    #[test]
+    fn only_a_stateless_built_in_plugin_reuses_instances_unless_its_manifest_decides() {
+        assert!(reuses_instances_by_default("component = 'builtin:webhook'"));
+        for manifest in ["", "component = 'builtin:redis'", "component = 'builtin:webhook'\ninstances.reuse = 1"] {
+            assert!(!reuses_instances_by_default(manifest), "{manifest}");
+        }
+    }
 
     const PRINT: &str = "component = \"builtin:print\"\ntopics = [\"hello\"]\n";
 

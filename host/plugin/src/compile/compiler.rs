@@ -14,6 +14,7 @@ use wasmtime::Engine;
 
 use super::component::error_chain;
 use super::config::strict_config;
+use super::segments::without_empty_segments;
 
 /// The internal subcommand that runs the compiler: `outboxd compile-plugin MEMORY CPU`.
 const SUBCOMMAND: &str = "compile-plugin";
@@ -120,7 +121,8 @@ impl ChildCompiler {
 
 /// Compiles, and turns a compiler panic into an error, since the input is untrusted.
 fn compile(engine: &Engine, bytes: &[u8]) -> Result<Vec<u8>, String> {
-    let compiled = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| engine.precompile_component(bytes)));
+    let compile = || engine.precompile_component(&without_empty_segments(bytes));
+    let compiled = std::panic::catch_unwind(std::panic::AssertUnwindSafe(compile));
     match compiled {
         Ok(Ok(artefact)) => Ok(artefact),
         Ok(Err(error)) => Err(format!("it cannot be compiled: {}", error_chain(&error))),

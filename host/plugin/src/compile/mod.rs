@@ -3,6 +3,7 @@
 mod compiler;
 mod component;
 mod config;
+mod segments;
 
 pub use compiler::{ChildCompiler, Compiler, child_main};
 pub use component::{Kind, check_kind, check_world, error_chain, kind, memory_at_start, surface};

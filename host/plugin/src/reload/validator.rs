@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use outboxd_files::Trust;
+use outboxd_files::{Trust, builtin};
 use tracing::warn;
 
 use super::manifests::ManifestRules;
@@ -13,7 +13,7 @@ use super::{built_in, overrides};
 use crate::cache::Cache;
 use crate::compile::{Content, check_kind};
 use crate::manifest::{Manifest, Profile, dead_letter_topic, endpoint_options, read_secrets};
-use crate::runtime::{GuestCode, Sandbox, script};
+use crate::runtime::{GuestCode, Reuse, Sandbox, script};
 use crate::serving::Version;
 use crate::test_cases::read_goldens;
 
@@ -122,8 +122,7 @@ async fn try_out(sandbox: &Arc<Sandbox>, version: &Version, content: &Content) -
     script::check(sandbox, &version.code, content.source_file.as_deref().unwrap_or(&version.name)).await?;
     version.code.check_batch_handler(sandbox).await?;
     // `builtin:print` has no settings, and would log the message.
-    let prints =
-        || Some(&content.component) == outboxd_files::builtin::component_of("component = 'builtin:print'").as_ref();
+    let prints = || Some(&content.component) == builtin::component_of("component = 'builtin:print'").as_ref();
     if content.is_built_in && !prints() { built_in::check(sandbox, version).await } else { Ok(()) }
 }
 
@@ -152,6 +151,9 @@ async fn instantiate(
     let text = content.manifest.as_deref().unwrap_or_default();
     let mut code = GuestCode::link(sandbox, component, &script, name, &content.digest, &manifest)?;
     code.setup.gateway = code.setup.gateway.with_endpoints(endpoint_options(text));
+    if builtin::reuses_instances_by_default(text) {
+        code.setup.reuse = Reuse::Stateless;
+    }
     code.setup.secrets.readable = read_secrets(text).into();
     if let Some(secret) = code.setup.secrets.readable.iter().find(|secret| !sandbox.secrets.readable().contains(secret))
     {

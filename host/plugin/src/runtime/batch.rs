@@ -170,7 +170,7 @@ async fn call(
         }
     };
     if has_answered && !is_dry_run && !was_refused {
-        code.idle.put_back(sandbox, instance);
+        code.idle.put_back(sandbox, setup.reuse, instance);
     } else {
         instance.dispose();
     }

@@ -153,7 +153,7 @@ async fn call(
     let report = report(&mut instance.store, ended, &bounds, code, allowed);
     // An instance that was refused something gets no other message.
     if has_answered && !is_dry_run && instance.store.data().call.egress.refusal().is_none() {
-        code.idle.put_back(sandbox, instance);
+        code.idle.put_back(sandbox, setup.reuse, instance);
     } else {
         instance.dispose();
     }

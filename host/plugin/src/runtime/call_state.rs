@@ -19,6 +19,7 @@ use super::bindings::outboxd::plugin::http::Response;
 use super::buffers::{BUFFERED_BYTES_MAX, buffered_bytes};
 use super::cpu::CpuMeter;
 use super::host_call::HostCall;
+use super::idle::Reuse;
 use super::limiter::{MemoryBudget, StoreLimiter};
 use super::output::{CallFacts, GuestOutput};
 use crate::imports::checkpoint::CallCheckpoint;
@@ -43,8 +44,7 @@ pub(crate) struct CallSetup {
     pub(crate) script: Arc<[u8]>,
     pub(crate) limits: Limits,
     pub(crate) max_attempts: u32,
-    /// The number of messages that one instance serves.
-    pub(crate) reuse: u32,
+    pub(crate) reuse: Reuse,
     /// The size of a full batch, or zero without batches.
     pub(crate) batch_bytes: u64,
     pub(crate) settings: Arc<WasiConfigVariables>,
@@ -227,8 +227,8 @@ impl CallState {
 
     /// Prepares a reused instance for its next message. It keeps only the guest's memory and its open sockets.
     pub(crate) fn renew(&mut self, setup: &CallSetup, input: CallInput) {
-        // Keep the redactor: the guest may print a secret that it saw in an earlier call.
-        let redactor = self.call.egress.redactor();
+        // A guest with state may print a secret that it saw in an earlier call.
+        let redactor = if setup.reuse == Reuse::Stateless { Redactor::default() } else { self.call.egress.redactor() };
         let facts = input.facts(setup);
         self.output.renew(facts, &setup.limits, redactor.clone());
         self.call = Call::new(setup, setup.gateway.clone(), redactor, input);

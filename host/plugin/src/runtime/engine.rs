@@ -12,6 +12,15 @@ const CORE_INSTANCES_MAX: u32 = 200;
 /// The most calls at once. The address space has room for 2,000 instances, of which some must remain for reloads.
 pub const POOLED_CALLS_MAX: usize = 1900;
 
+/// The most idle instances of built-in plugins. They have their own room in the pool, so that they never displace the reuse
+/// that a manifest asks for.
+pub(crate) const IDLE_BUILT_INS_MAX: usize = 64;
+
+/// The most memory that all unused slots together may keep, so that their next instances need no page faults.
+const RESIDENT_BYTES_MAX: usize = 2 << 30;
+/// Beyond this many unused slots, a plugin takes over another's instead of a new one.
+const WARM_SLOTS_MAX: u32 = 256;
+
 /// Whether to reserve guest memory at startup, which makes instantiation several times faster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Pooling {
@@ -53,7 +62,8 @@ pub(crate) fn guest_engine(pooling: Pooling, slots: usize) -> wasmtime::Result<E
 fn pool(slots: u32) -> PoolingAllocationConfig {
     let mut pool = PoolingAllocationConfig::default();
     // Double the slots, so that validation instances and calls that are being dropped cannot exhaust the pool.
-    let slots = slots.saturating_mul(2);
+    let resident_bytes = resident_bytes(slots, PoolingAllocationConfig::is_pagemap_scan_available());
+    let slots = slots.saturating_mul(2) + slots.min(IDLE_BUILT_INS_MAX as u32);
     pool.total_component_instances(slots)
         .total_core_instances(slots.saturating_mul(CORE_INSTANCES_MAX))
         .total_memories(slots.saturating_mul(MEMORIES_MAX))
@@ -68,12 +78,19 @@ fn pool(slots: u32) -> PoolingAllocationConfig {
         .max_core_instance_size(10 << 20)
         .table_elements(TABLE_ELEMENTS_MAX)
         .max_memory_size(MEMORY_BYTES_MAX as usize)
-        .linear_memory_keep_resident(512 << 10)
+        .linear_memory_keep_resident(resident_bytes)
         .table_keep_resident(64 << 10)
-        .max_unused_warm_slots(slots)
+        .max_unused_warm_slots(slots.min(WARM_SLOTS_MAX))
         .decommit_batch_size(1)
         .pagemap_scan(Enabled::Auto);
     pool
+}
+
+/// Returns how much of its last instance's memory a slot keeps, reset. If the kernel can't tell which pages were written,
+/// resetting copies this much for every instance.
+fn resident_bytes(slots: u32, knows_dirty_pages: bool) -> usize {
+    const MIN: usize = 512 << 10;
+    if knows_dirty_pages { (RESIDENT_BYTES_MAX / slots as usize).clamp(MIN, 4 << 20) } else { MIN }
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use wasmtime::component::Component;
 use super::batch_handler::BatchHandler;
 use super::bindings::HostSidePre;
 use super::call_state::{CallSetup, CallState};
-use super::idle::IdleInstances;
+use super::idle::{IdleInstances, Reuse};
 use super::shared::Sandbox;
 use crate::compile::{check_world, error_chain, memory_at_start};
 use crate::imports::outbox::PublishGrant;
@@ -73,7 +73,7 @@ impl GuestCode {
             script: script.into(),
             limits: manifest.limits.clone(),
             max_attempts: manifest.retry.max_attempts,
-            reuse: manifest.reuse,
+            reuse: Reuse::AsAsked(manifest.reuse),
             batch_bytes: manifest.batch.map_or(0, |batch| (batch.bytes + batch.count * BATCH_ENTRY_BYTES) as u64),
             settings: Arc::new(settings.collect()),
             secrets: GrantedSecrets { names, readable: Arc::default(), all: sandbox.secrets.clone() },

@@ -1,5 +1,6 @@
-//! Instances that wait for their next message, for manifests that enable reuse.
+//! Instances that wait for their next message: of manifests that enable reuse, and of built-in plugins.
 
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -9,14 +10,42 @@ use super::call_state::{CallInput, CallSetup};
 use super::instance::Instance;
 use super::shared::Sandbox;
 
-/// An instance that was idle for longer serves no more. It is dropped at the next call of its version.
+/// An instance that was idle for longer is dropped.
 const IDLE_MAX: Duration = Duration::from_secs(60);
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 /// An older instance serves no more either.
 const AGE_MAX: Duration = Duration::from_secs(600);
+/// A built-in plugin's instance that a large message has grown beyond this is not kept.
+const BUILT_IN_BYTES_MAX: usize = 2 << 20;
 
-/// Instances of one version between two messages. There are none unless the manifest asks for reuse.
+/// How many messages an instance serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reuse {
+    /// `instances.reuse`. The guest may remember earlier messages.
+    AsAsked(u32),
+    /// The default of a built-in plugin that keeps nothing between calls.
+    Stateless,
+}
+
+impl Reuse {
+    pub(crate) fn messages(self) -> u32 {
+        match self {
+            Reuse::AsAsked(messages) => messages,
+            Reuse::Stateless => 1000,
+        }
+    }
+}
+
+/// Instances of one version between two messages.
 #[derive(Default)]
-pub(crate) struct IdleInstances(Mutex<Vec<IdleInstance>>);
+pub(crate) struct IdleInstances(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    /// The one that was used last comes last.
+    instances: Vec<IdleInstance>,
+    has_timer: bool,
+}
 
 struct IdleInstance {
     instance: Instance,
@@ -28,28 +57,50 @@ struct IdleInstance {
 impl IdleInstances {
     /// An instance for the next call, with fresh limits: an idle one if there is any.
     pub(crate) fn take(&self, sandbox: &Sandbox, setup: &CallSetup, input: CallInput) -> Instance {
-        if setup.reuse > 1 {
-            let mut idle = self.0.lock();
-            idle.retain(|idle| idle.since.elapsed() < IDLE_MAX);
-            if let Some(IdleInstance { mut instance, .. }) = idle.pop() {
-                drop(idle);
-                instance.store.data_mut().renew(setup, input);
-                return instance;
-            }
-        }
-        Instance::new(sandbox, setup, setup.gateway.clone(), input)
+        let idle = if setup.reuse.messages() > 1 { self.0.lock().instances.pop() } else { None };
+        let Some(IdleInstance { mut instance, .. }) = idle else {
+            return Instance::new(sandbox, setup, setup.gateway.clone(), input);
+        };
+        instance.store.data_mut().renew(setup, input);
+        instance
     }
 
-    /// Keeps an instance that answered for the next message, or disposes of it.
-    pub(crate) fn put_back(&self, sandbox: &Sandbox, mut instance: Instance) {
+    /// Keeps an instance that has returned for the next message, or disposes of it.
+    pub(crate) fn put_back(&self, sandbox: &Sandbox, reuse: Reuse, mut instance: Instance) {
         instance.served += 1;
-        let may_serve = instance.served < instance.serves_max && instance.born.elapsed() <= AGE_MAX;
+        let is_too_large =
+            reuse == Reuse::Stateless && instance.store.data().limiter.memory_high_water() > BUILT_IN_BYTES_MAX;
+        let may_serve = instance.served < instance.serves_max && instance.born.elapsed() <= AGE_MAX && !is_too_large;
         if !may_serve || instance.store.data_mut().buffers_too_much() {
             return instance.dispose();
         }
-        let Ok(permit) = sandbox.idle_instances.clone().try_acquire_owned() else { return instance.dispose() };
+        let permits = if reuse == Reuse::Stateless { &sandbox.idle_built_ins } else { &sandbox.idle_instances };
+        let Ok(permit) = permits.clone().try_acquire_owned() else { return instance.dispose() };
         // The call's tasks end now, not with the next call.
         instance.store.data_mut().end_tasks();
-        self.0.lock().push(IdleInstance { instance, since: Instant::now(), _permit: permit });
+        let mut state = self.0.lock();
+        state.instances.push(IdleInstance { instance, since: Instant::now(), _permit: permit });
+        if !std::mem::replace(&mut state.has_timer, true) {
+            sandbox.threads().spawn(expire(Arc::downgrade(&self.0)));
+        }
+    }
+}
+
+/// Drops the instances that have been idle for too long, until none is left.
+async fn expire(state: Weak<Mutex<State>>) {
+    loop {
+        tokio::time::sleep(EXPIRY_INTERVAL).await;
+        let Some(state) = state.upgrade() else { return };
+        let (expired, is_empty) = {
+            let mut state = state.lock();
+            let count = state.instances.partition_point(|idle| idle.since.elapsed() >= IDLE_MAX);
+            let expired: Vec<IdleInstance> = state.instances.drain(..count).collect();
+            state.has_timer = !state.instances.is_empty();
+            (expired, !state.has_timer)
+        };
+        expired.into_iter().for_each(|idle| idle.instance.dispose());
+        if is_empty {
+            return;
+        }
     }
 }

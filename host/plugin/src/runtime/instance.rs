@@ -40,7 +40,7 @@ impl Instance {
         let fuel = fuel.max(setup.limits.upload).saturating_add(1 << 20);
         store.set_hostcall_fuel(usize::try_from(fuel).unwrap_or(usize::MAX));
         store.set_max_component_handles(HANDLES_MAX);
-        let serves_max = setup.reuse - fastrand::u32(0..=setup.reuse / 8);
+        let serves_max = setup.reuse.messages() - fastrand::u32(0..=setup.reuse.messages() / 8);
         Instance { plugin: None, untyped: None, store, served: 0, serves_max, born: Instant::now() }
     }
 

@@ -30,6 +30,7 @@ pub(crate) mod verdict;
 pub(crate) use bindings::outboxd::plugin::messages;
 pub use engine::{POOLED_CALLS_MAX, Pooling};
 pub(crate) use guest_code::GuestCode;
+pub(crate) use idle::Reuse;
 pub(crate) use shared::Sandbox;
 pub use shared::SandboxOptions;
 pub(crate) use verdict::{Ended, Evidence, Observations, Verdict, judge};

@@ -13,7 +13,7 @@ use wasmtime::Engine;
 use wasmtime::component::Linker;
 
 use super::call_state::CallState;
-use super::engine::{Pooling, guest_engine};
+use super::engine::{IDLE_BUILT_INS_MAX, Pooling, guest_engine};
 use super::limiter::MemoryBudget;
 use super::threads::GuestThreads;
 use super::ticker::Ticker;
@@ -87,6 +87,8 @@ pub(crate) struct Sandbox {
     proxies: Arc<Proxies>,
     /// Permits for idle instances, over all plugins.
     pub(crate) idle_instances: Arc<Semaphore>,
+    /// The same for built-in plugins whose manifests don't ask for reuse.
+    pub(crate) idle_built_ins: Arc<Semaphore>,
     /// Permits for batch calls beyond each plugin's first. The relay counts a full batch as one slot, but its messages
     /// may go out in several partial ones, which must not exhaust the pool of instances.
     pub(crate) further_batch_calls: Semaphore,
@@ -116,6 +118,7 @@ impl Sandbox {
             pools: Arc::default(),
             proxies: options.proxies,
             idle_instances: Arc::new(Semaphore::new(options.slots)),
+            idle_built_ins: Arc::new(Semaphore::new(options.slots.min(IDLE_BUILT_INS_MAX))),
             further_batch_calls: Semaphore::new(options.slots / 2),
             threads: GuestThreads::start(threads).map_err(|error| format!("no threads for guests: {error}"))?,
             ticker: Ticker::start(&engine).map_err(|error| format!("no thread to interrupt guests: {error}"))?,

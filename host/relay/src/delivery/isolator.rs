@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_core::{Held, LeaseStatus, Settlement};
-use outboxd_store::{StoreError};
+use outboxd_store::StoreError;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;

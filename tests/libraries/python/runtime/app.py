@@ -1,6 +1,7 @@
 """Runs the check that its message names, inside the plugin. `run` builds it and provides the server."""
 
 import asyncio
+import functools
 import http.client
 import importlib.metadata
 import importlib.resources
@@ -20,7 +21,7 @@ import requests
 import urllib3
 import uses_native
 
-from outboxd import Message, cancel, json_of, log, post, setting
+from outboxd import Failure, Message, cancel, json_of, log, post, secret, setting
 from outboxd.batches import outcomes_of
 
 VERSION = "first version"
@@ -81,6 +82,44 @@ def every_client_reads_chunks_and_follows_redirects() -> None:
     for get, _, _ in CLIENTS:
         assert get(setting("api") + "/chunks", 10) == bytes(range(256)) * 1000
     assert requests.get(setting("api") + "/redirect").url.endswith("/chunks")
+
+
+def no_client_reads_an_incomplete_response_as_complete() -> None:
+    url = setting("api") + "/broken"
+    for read in [
+        lambda: urllib.request.urlopen(url, b"").read(),
+        lambda: requests.post(url).content,
+        lambda: httpx.post(url).content,
+        lambda: with_aiohttp("POST", url),
+    ]:
+        with raises(Exception):
+            read()
+    assert post(url, {}).status == 200
+    with raises(Failure, "the response is incomplete"):
+        post(url, {}).json()
+
+
+async def requests_are_in_flight_together_while_timers_fire() -> None:
+    """The server responds to /together once three requests wait for it."""
+    url = setting("api")
+    async with httpx.AsyncClient() as client, aiohttp.ClientSession() as session:
+        first, second, third = await asyncio.gather(
+            client.get(url + "/together"), session.get(url + "/together"), client.get(url + "/together")
+        )
+        keys = [first.text, await second.text(), third.text]
+        assert sorted(key[36:] for key in keys) == ["", "-2", "-3"], keys
+        for _ in range(5):
+            with raises(TimeoutError):
+                await asyncio.wait_for(client.get(url + "/never"), 0.05)
+        assert (await client.post(url, content=b"free")).text == "free"
+
+
+def a_redirect_to_another_origin_has_no_credentials() -> None:
+    headers = {"x-key": secret("KEY"), "signature": "v1"}
+    assert requests.get(setting("api") + "/headers", headers=headers).json()["x-key"] == "the-key"
+    for get in requests.get, functools.partial(httpx.get, follow_redirects=True):
+        seen = get(setting("api") + "/away", headers=headers).json()
+        assert "x-key" not in seen and "signature" not in seen, seen
 
 
 def every_client_times_out() -> None:

@@ -1,0 +1,100 @@
+//! Removes the empty data segments from a component's modules before they are compiled.
+//!
+//! A snapshot of a snapshot keeps an empty segment for each of the first one's, about 10,000 in a JavaScript project, and
+//! wasmtime sets up every segment in every new instance.
+
+use std::borrow::Cow;
+
+use wasm_encoder::{ComponentSectionId, DataCountSection, DataSection, Module, RawSection};
+use wasmparser::{BinaryReader, Operator, Parser, Payload, Result};
+
+/// Fewer cost nothing measurable.
+const EMPTY_SEGMENTS_MIN: usize = 100;
+const HEADER_BYTES: usize = 8;
+
+/// Returns the component as it is if it is malformed, so that the compiler reports that.
+pub(super) fn without_empty_segments(component: &[u8]) -> Cow<'_, [u8]> {
+    rewritten(component).ok().flatten().map_or(component.into(), Cow::from)
+}
+
+fn rewritten(component: &[u8]) -> Result<Option<Vec<u8>>> {
+    if !Parser::is_component(component) {
+        return Ok(None);
+    }
+    let (mut reader, mut output, mut has_changed) =
+        (BinaryReader::new(component, 0), wasm_encoder::Component::new(), false);
+    reader.read_bytes(HEADER_BYTES)?;
+    while !reader.eof() {
+        let (id, length) = (reader.read_u8()?, reader.read_var_u32()?);
+        let data = reader.read_bytes(length as usize)?;
+        let module = if id == ComponentSectionId::CoreModule as u8 { rewritten_module(data)? } else { None };
+        has_changed |= module.is_some();
+        output.section(&RawSection { id, data: module.as_deref().unwrap_or(data) });
+    }
+    Ok(has_changed.then(|| output.finish()))
+}
+
+/// Returns `None` if there is little to gain, or if the code names a segment by its index.
+fn rewritten_module(module: &[u8]) -> Result<Option<Vec<u8>>> {
+    let payloads = Parser::new(0).parse_all(module).collect::<Result<Vec<_>>>()?;
+    let Some(segments) = payloads.iter().find_map(|payload| match payload {
+        Payload::DataSection(segments) => Some(segments.clone()),
+        _ => None,
+    }) else {
+        return Ok(None);
+    };
+    let (count, mut kept) = (segments.count(), DataSection::new());
+    for segment in segments {
+        let segment = segment?;
+        if !segment.data.is_empty() {
+            kept.raw(&module[segment.range]);
+        }
+    }
+    if ((count - kept.len()) as usize) < EMPTY_SEGMENTS_MIN || names_a_segment(&payloads)? {
+        return Ok(None);
+    }
+    let mut output = Module::new();
+    for payload in &payloads {
+        match (payload, payload.as_section()) {
+            (Payload::DataSection(_), _) => output.section(&kept),
+            (Payload::DataCountSection { .. }, _) => output.section(&DataCountSection { count: kept.len() }),
+            (_, Some((id, range))) => output.section(&RawSection { id, data: &module[range] }),
+            (_, None) => continue,
+        };
+    }
+    Ok(Some(output.finish()))
+}
+
+fn names_a_segment(payloads: &[Payload<'_>]) -> Result<bool> {
+    for payload in payloads {
+        let Payload::CodeSectionEntry(function) = payload else { continue };
+        for operator in function.get_operators_reader()? {
+            if matches!(operator?, Operator::MemoryInit { .. } | Operator::DataDrop { .. }) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn component(empty: usize, code: &str) -> Vec<u8> {
+        let empty = r#"(data "") (data (i32.const 0) "")"#.repeat(empty);
+        wat::parse_str(format!(
+            r#"(component (core module (memory 1) (func {code}) {empty} (data (i32.const 8) "kept")))"#
+        ))
+        .unwrap()
+    }
+
+    #[test]
+    fn empty_segments_are_removed_unless_the_code_names_a_segment() {
+        let naming = component(100, "data.drop 150");
+
+        assert_eq!(without_empty_segments(&component(100, "")), component(0, ""));
+        assert_eq!(without_empty_segments(&naming), naming);
+        assert_eq!(without_empty_segments(&naming[..50]), &naming[..50]);
+    }
+}

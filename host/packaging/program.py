@@ -57,7 +57,7 @@ def examine(path: Path) -> Program:
         return mach_o(path, head)
     if head.startswith(b"\x7fELF\x02\x01") and (machine := ELF_MACHINES.get(int.from_bytes(head[18:20], "little"))):
         return elf(path, machine)
-    raise PackagingError(f"{path} is no program for Linux on x86-64 or arm64, or macOS on arm64: name a built outboxd")
+    raise PackagingError(f"{path} is not an executable for Linux on x86-64 or arm64, or macOS on arm64: name a built outboxd")
 
 
 def elf(path: Path, machine: str) -> Program:

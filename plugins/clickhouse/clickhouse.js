@@ -42,7 +42,7 @@ function rowsOf({ payload }) {
  */
 function requireRows(start) {
   if (!/^\s*(\{|\[\s*\{)/.test(start)) {
-    throw cancel('the payload is no row: it has to be an object of columns, or a list of such objects that is not empty');
+    throw cancel('the payload is not a row: it has to be an object of columns, or a list of such objects that is not empty');
   }
 }
 

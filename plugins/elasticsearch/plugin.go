@@ -21,7 +21,7 @@ var timeFields = map[string]string{}
 func deliver(document json.RawMessage, message outboxd.Message) error {
 	var fields map[string]json.RawMessage
 	if json.Unmarshal(document, &fields) != nil || fields == nil {
-		return outboxd.Cancel("the payload is no JSON object, so it is no document")
+		return outboxd.Cancel("the payload is not a JSON object")
 	}
 	server := strings.TrimSuffix(outboxd.Setting("url"), "/")
 	if server == "" {

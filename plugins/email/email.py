@@ -40,7 +40,7 @@ class Handler(exports.Handler):
             response = http.send(http.Request("POST", url, headers, json.dumps(mail).encode(), None))
         except Err as error:
             what = type(error.value).__name__.removeprefix("HttpError_").lower()
-            raise retry(f"no answer: {what} {getattr(error.value, 'value', '')}".rstrip()) from error
+            raise retry(f"no response: {what} {getattr(error.value, 'value', '')}".rstrip()) from error
         judge(response)
 
 
@@ -49,9 +49,9 @@ def read(payload: bytes) -> dict:
     try:
         mail = json.loads(payload)
     except ValueError as error:
-        raise cancel(f"the payload is no JSON: {error}") from error
+        raise cancel(f"the payload is not valid JSON: {error}") from error
     if not isinstance(mail, dict):
-        raise cancel("the payload is no object")
+        raise cancel("the payload is not a JSON object")
     if unknown := sorted(mail.keys() - FIELDS):
         raise cancel(f"the payload has {unknown[0]!r}, which is no part of a mail; known: {', '.join(sorted(FIELDS))}")
     to = mail.get("to")

@@ -207,7 +207,7 @@ async fn a_message_can_be_retried_now_and_discarded() {
 
     let answer = submit(&admin, "/do/messages/discard", &format!("id={id}&back=/messages/{id}")).await;
     assert_eq!(state_of(&store, id).await, "dead");
-    assert!(get(&admin, &answer.location).await.text.contains("discarded by a person"));
+    assert!(get(&admin, &answer.location).await.text.contains("discarded by an operator"));
 }
 
 #[tokio::test]

@@ -148,7 +148,7 @@ impl Outbox {
 
     /// The IDs of the messages that differ from what [`Outbox::write`] wrote.
     async fn changed(&mut self) -> Vec<u128> {
-        let sql = "select id from outbox where last_error = 'discarded by a person' or available_at not in (?1, ?2) order by id";
+        let sql = "select id from outbox where last_error = 'discarded by an operator' or available_at not in (?1, ?2) order by id";
         let query = sqlx::query_scalar(sql).bind(self.now_ms - HOUR_MS).bind(self.now_ms + 24 * HOUR_MS);
         let ids: Vec<String> = query.fetch_all(&mut self.connection).await.unwrap();
         ids.iter().map(|id| id.parse::<uuid::Uuid>().unwrap().as_u128()).collect()

@@ -146,7 +146,7 @@ fn the_timeout_of_a_signal_ends_a_request_with_a_retry() {
 
     let result = invoke(&does(&target), "orders.js", "timeout");
 
-    assert_eq!(result, "retry: TimeoutError: The operation was aborted due to timeout [no answer in time]");
+    assert_eq!(result, "retry: TimeoutError: The operation was aborted due to timeout [the request timed out]");
 }
 
 #[test]

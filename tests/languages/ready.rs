@@ -184,7 +184,7 @@ fn slack_gives_up_on_a_payload_without_fields_only_where_one_is_asked_for() {
     assert_eq!(whole.outcome, Outcome::Success);
     assert_eq!(receiver.received()[0].json(), json!({ "text": "disk full" }));
     let Outcome::Cancel { error } = field.outcome else { panic!("{field:?}") };
-    assert!(error.starts_with("the payload is not what this plugin reads: "), "{error}");
+    assert!(error.starts_with("the payload is in an unexpected format: "), "{error}");
 }
 
 #[test]

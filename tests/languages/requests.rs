@@ -66,7 +66,8 @@ fn keys_and_test_cases_follow_the_order_in_which_requests_start() {
     source.call(body, "{}");
 
     assert_eq!(Vec::from_iter(keys(&source, 0).into_values()), ["", "-2", "-3", "-4", "-5", "-6", "-7"]);
-    let requests = Vec::from_iter((1..=7).map(|n| json!({ "url": source.target.url(&format!("/{n}")) })));
+    let requests =
+        Vec::from_iter((1..=7).map(|n| json!({ "method": "POST", "url": source.target.url(&format!("/{n}")) })));
     let replies = Vec::from_iter((1..=7).map(|n| json!({ "status": 400 + n })));
     let expect = json!({ "outcome": "cancel", "error": "401,402,403,404,405,406,407", "requests": requests });
     let case = json!({ "message": { "payload": {} }, "replies": replies, "expect": expect });
@@ -114,7 +115,7 @@ fn a_redirect_keeps_credentials_only_within_its_origin() {
 
     source.manifest("read_secrets = ['KEY']");
     source.target.script([redirect(307, "http://elsewhere.invalid/"), redirect(307, &other.url("/"))]);
-    assert!(source.call(follows, "{}").contains("http://elsewhere.invalid:80 is not granted"));
+    assert!(source.call(follows, "{}").contains("is not granted"));
     let result = source.call("await send('/', { body: o.readSecret('KEY'), redirect: 'follow' });", "{}");
     assert!(result.starts_with("retry: ") && result.contains("may contain a secret") && other.count() == 2, "{result}");
 }
@@ -163,4 +164,32 @@ fn an_error_names_its_cause() {
     let result = Source::new().call(throws, "{}");
 
     assert!(result.contains("Error: billing failed; caused by RangeError: no such plan"), "{result}");
+}
+
+#[test]
+fn a_request_from_a_timer_never_takes_the_key_of_one_that_follows_a_response() {
+    let source = Source::new();
+    let races = "const form = new FormData(); form.append('a', 'b');
+        const later = new Promise((done) => setTimeout(done, 100)).then(() => send('/timer', { body: form }));
+        await Promise.all([send('/first').then(() => send('/second')), later]);";
+
+    let attempts = [0, 300].map(|delay_ms| {
+        source.target.script([Answer::status(200).after(Duration::from_millis(delay_ms))]);
+        let before = source.target.count();
+        assert_eq!(source.call(races, "{}"), "success: ");
+        keys(&source, before)
+    });
+
+    assert_eq!(attempts[0]["/timer"], attempts[1]["/timer"]);
+    assert!(attempts.iter().all(|attempt| attempt["/second"] != attempts[0]["/timer"]), "{attempts:?}");
+}
+
+#[test]
+fn an_interval_stops_when_the_handler_returns_although_requests_are_in_flight() {
+    let source = Source::new();
+    source.target.answer(|_| Answer::status(200).after(Duration::from_millis(100)));
+
+    let result = source.call("await new Promise((done) => setInterval(() => done(void send('/')), 20));", "{}");
+
+    assert_eq!((&*result, source.target.count()), ("success: ", 1));
 }

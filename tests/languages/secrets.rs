@@ -38,13 +38,20 @@ fn a_placeholder_that_cannot_be_filled_in_is_never_sent() {
             ("send('/', { headers: { authorization: `Basic ${btoa(`me:${key}`)}` } })", "inside a Basic header"),
             ("send(`/?data=${btoa(key)}`)", "once it is encoded"),
         ] {
-            let result = source.call(&format!("const key = {placeholder}; await {sends};"), "{}");
+            let result = source.call(&format!("const key = {placeholder}; await {sends};"), r#""Hi {{name}}""#);
 
             assert!(
                 result.starts_with("retry: ") && result.contains(error) && result.contains("\"KEY\""),
                 "{sends}: {result}"
             );
         }
+    }
+    for (uses, error) in [
+        ("o.save({ auth: o.setting('auth') })", "store the secret's name instead"),
+        ("await crypto.subtle.digest('SHA-256', new TextEncoder().encode(`a${o.secret('KEY')}`))", "use readSecret"),
+        ("await send('/', { headers: { authorization: ['{{', 'secret:KEY}}'].join('') } })", "must come from secret()"),
+    ] {
+        assert!(source.call(uses, "{}").contains(error), "{uses}");
     }
     assert_eq!(source.target.count(), 0);
 }
@@ -78,7 +85,7 @@ fn text_from_a_message_or_a_response_never_gains_a_secret() {
             payload,
         );
 
-        assert!(result.contains("may not ask for a secret"), "{result}");
+        assert!(result.contains("cannot supply a secret's placeholder"), "{result}");
     }
 }
 
@@ -90,7 +97,7 @@ fn a_secret_is_readable_only_if_both_files_allow_it_and_stays_redacted() {
     assert!(source.call(reads, "{}").contains("reading the secret \"KEY\" is not granted"));
 
     source.manifest("read_secrets = ['KEY']");
-    assert_eq!(source.call(reads, "{}"), "cancel: [secret] [secret]");
+    assert!(source.call(reads, "{}").starts_with("cancel: [secret] [secret]"));
     assert_eq!(source.target.received()[0].body, KEY);
 
     source.stage.replace_setting("read_secrets = ['KEY']", "");

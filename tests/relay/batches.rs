@@ -112,7 +112,7 @@ fn a_message_that_breaks_its_batch_dies_alone_and_does_not_park_the_plugin() {
         (&first[2], "2 outcomes for a batch of 1"),
         // On a busy machine, the deadline ends before the CPU budget.
         (&first[7], "(limits."),
-        (&second[0], "no answer in time"),
+        (&second[0], "the request timed out"),
     ] {
         let dead = stage.wait_until(id, "dead");
         assert!(dead["last_error"].to_string().contains(words), "{dead:#}");
@@ -157,7 +157,7 @@ fn no_message_of_a_batch_can_put_a_secret_into_a_url() {
 
     let dead = stage.wait_until(&ids[2], "dead");
 
-    assert!(dead["last_error"].to_string().contains("may not ask for a secret"), "{dead:#}");
+    assert!(dead["last_error"].to_string().contains("cannot supply a secret's placeholder"), "{dead:#}");
     assert_delivered_at_first_attempt(&stage, 3);
     assert!(receiver.received().iter().all(|request| request.path == "/rows"));
 }

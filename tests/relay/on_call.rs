@@ -157,7 +157,7 @@ fn a_terminal_gets_a_question_and_tables_that_fit_and_a_script_neither() {
     assert!(table.contains(&ids[0][28..]) && table.lines().all(|line| line.chars().count() <= 80), "{table}");
     assert!(stage.outboxd(&["redrive", "--reason", "discarded"]).ok().starts_with("30 dead letters will be retried"));
     let listed = stage.outboxd(&["ls", "-n", "2"]);
-    assert_eq!(listed.stderr, format!("outboxd: shown: 2 of 30 messages; go on with --after {}\n", ids[28]));
+    assert_eq!(listed.stderr, format!("outboxd: shown: 2 of 30 messages; continue with --after {}\n", ids[28]));
     assert!(listed.stdout.contains(&ids[29]));
     assert!(stage.outboxd(&["messages", "discard", &ids[15][..8]]).fails(1).contains("fits several messages"));
 }

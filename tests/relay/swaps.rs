@@ -93,7 +93,7 @@ async fn told(database: &str, topic: &str) -> Told {
                 select count(*)
                 from jsonb_array_elements(history) as entry
                 -- That it waited for long in the relay, on a machine that stood still, is no version's doing.
-                where entry ->> 'result' <> 'delivered' and entry ->> 'error' not like 'the calls before it took long%'
+                where entry ->> 'result' <> 'delivered' and entry ->> 'error' not like 'released because it waited too long%'
             ) as troubles
             from outbox
             where topic = $1

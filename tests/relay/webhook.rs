@@ -147,7 +147,7 @@ fn a_message_without_what_the_endpoint_needs_is_dead_at_once() {
     let (message, received) = story_of("url = \"RECEIVER/{key}\"", &json!({}), &[], "dead");
 
     assert_eq!(message["reason"], "cancelled", "{message:#}");
-    assert_eq!(message["last_error"], "the message has no key, which the settings ask for");
+    assert_eq!(message["last_error"], "the message has no key, which the settings require");
     assert_eq!(received.len(), 0);
 }
 

@@ -131,7 +131,7 @@ async fn a_message_cannot_ask_for_a_secret_by_naming_it_in_its_url() {
 
     let handled = call(&plugin, r#"{"url": "{{secret:HOOK}}"}"#).await;
 
-    assert!(error(&handled.outcome).contains("a message may not ask for a secret"), "{handled:?}");
+    assert!(error(&handled.outcome).contains("a message cannot supply a secret's placeholder"), "{handled:?}");
     assert_eq!(server.connections(), 0);
 }
 

@@ -3,13 +3,12 @@
 mod batches;
 mod moto;
 
-use outboxd_test_support::wait_for;
 use serde_json::{Value, json};
 
 use self::moto::Moto;
 use outboxd_test_support::docs::block;
 use outboxd_test_support::sql::execute;
-use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
+use outboxd_test_support::stage::{RelayProcess, Stage};
 
 const README: &str = include_str!("../../plugins/aws/README.md");
 const NUMBER: &str = "\"number.version\" = \"-2.5\"\n";

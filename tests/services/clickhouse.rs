@@ -191,7 +191,7 @@ fn a_batch_is_one_insert_and_a_wrong_row_is_dead_alone() {
     let ids = publish([r#"{"n": 6}"#, r#"{"n": 7, "total": -1}"#, "[]", r#"{"n": 8}"#]);
 
     stage.wait_until_delivered(6);
-    for (id, reason) in [(&ids[1], "VIOLATED_CONSTRAINT"), (&ids[2], "the payload is no row")] {
+    for (id, reason) in [(&ids[1], "VIOLATED_CONSTRAINT"), (&ids[2], "the payload is not a row")] {
         assert!(stage.wait_until(id, "dead")["last_error"].to_string().contains(reason));
     }
     let stored = engine.ask("/", "select arraySort(groupArray(n)) from shop.events");

@@ -121,7 +121,7 @@ fn what_redis_says_stands_in_the_error() {
     let message = stage.wait_until(&id, "dead");
 
     let error = message["last_error"].as_str().expect("an error");
-    assert!(error.starts_with("Redis answered: WRONGTYPE"), "{error}");
+    assert!(error.starts_with("Redis responded: WRONGTYPE"), "{error}");
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn a_rejected_entry_is_not_remembered_as_added() {
 
     let said = invoke(&stage_for(&redis, "user = \"outboxd\"\npassword = \"tell-me\""));
 
-    assert!(said.contains("retry: Redis answered: WRONGTYPE"), "{said}");
+    assert!(said.contains("retry: Redis responded: WRONGTYPE"), "{said}");
     assert_eq!(redis.ask(&["DBSIZE"]), "1");
 }
 

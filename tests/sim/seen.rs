@@ -21,8 +21,8 @@ macro_rules! seen {
 impl Seen {
     /// A message was given back before a plugin was called. The host's words say why.
     pub fn turned_away(&mut self, error: &str) {
-        self.turned_away_by_slow_calls += u64::from(error.starts_with("the calls before it took long"));
-        self.turned_away_by_a_stop += u64::from(error.starts_with("the relay stopped before its turn"));
+        self.turned_away_by_slow_calls += u64::from(error.starts_with("released because it waited too long"));
+        self.turned_away_by_a_stop += u64::from(error.starts_with("the relay stopped before the attempt"));
     }
 }
 

@@ -121,7 +121,7 @@ async fn a_frozen_server_is_an_error_in_bounded_time_and_work_resumes_when_it_th
     );
 
     for (text, failed_at) in [&claimed, &settled, &pinged] {
-        assert!(text.contains("no answer within 7.0 s"), "{text}");
+        assert!(text.contains("no response within 7.0 s"), "{text}");
         let apart = claimed.1.max(*failed_at) - claimed.1.min(*failed_at);
         assert!(apart < GIVEN_UP, "one waited for the other's timeout: {apart:?}");
     }

@@ -122,7 +122,7 @@ async fn healthy() -> &'static str {
 
 async fn ready(State(admin): State<Admin>) -> (StatusCode, &'static str) {
     if !admin.snapshot.load().answers() {
-        return (StatusCode::SERVICE_UNAVAILABLE, "not ready: the database does not answer, or is read-only\n");
+        return (StatusCode::SERVICE_UNAVAILABLE, "not ready: the database does not respond, or is read-only\n");
     }
     if admin.recent.writes.are_failing() {
         return (StatusCode::SERVICE_UNAVAILABLE, "not ready: the relay cannot write to the database; see its log\n");

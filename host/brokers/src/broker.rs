@@ -130,7 +130,7 @@ impl Broker {
         message.check(*protocol)?;
         if !destinations.iter().any(|pattern| pattern.matches(destination)) {
             return Err(SendError::Denied(format!(
-                "{destination:?} lies beyond brokers.{name}.destinations of outboxd.toml; to allow it, add it there and restart the relay"
+                "{destination:?} is not allowed by brokers.{name}.destinations of outboxd.toml; to allow it, add it there and restart the relay"
             )));
         }
         if bytes as u64 > *message_bytes_max {

@@ -190,7 +190,7 @@ fn broken_rule(protocol: Protocol, destination: &str) -> Option<&'static str> {
         Protocol::Kafka => {
             let is_plain = destination.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
             (!is_plain || destination.len() > KAFKA_TOPIC_BYTES_MAX || matches!(destination, "." | ".."))
-                .then_some("is no topic of Kafka; use at most 249 letters, digits, dots, hyphens and underscores")
+                .then_some("is not a valid Kafka topic; use at most 249 letters, digits, dots, hyphens and underscores")
         }
         // A message to `$JS.API.STREAM.DELETE.NAME` would be obeyed.
         Protocol::Nats if destination.starts_with('$') || destination.starts_with("_INBOX.") => {
@@ -199,7 +199,7 @@ fn broken_rule(protocol: Protocol, destination: &str) -> Option<&'static str> {
         Protocol::Nats => {
             let is_odd = |word: &str| matches!(word, "" | "*" | ">") || word.contains(char::is_whitespace);
             (destination.split('.').any(is_odd))
-                .then_some("is no subject of NATS; use words between dots, without spaces and wildcards")
+                .then_some("is not a valid NATS subject; use words between dots, without spaces and wildcards")
         }
         Protocol::Amqp | Protocol::Redis | Protocol::Smtp => None,
     }

@@ -40,7 +40,7 @@ pub struct BrokerOptions {
     pub destinations: Vec<TopicPattern>,
     /// The networks in which servers may have addresses that are not public.
     pub private_networks: Vec<IpNet>,
-    /// RabbitMQ returns a message that no queue takes. If false, it confirms and drops it. Default true.
+    /// RabbitMQ returns a message that no queue accepts. If false, it confirms and drops it. Default true.
     pub mandatory: bool,
     pub kafka: KafkaOptions,
     pub nats: NatsOptions,

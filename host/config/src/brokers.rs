@@ -176,7 +176,7 @@ fn login(reader: &Reader, options: &BrokerOptions, context: &Context<'_>) -> Log
             login.token = secret("token").or(login.token);
             (login.nkey, login.credentials) = (secret("nkey"), secret("credentials"));
             if [&login.password, &login.token, &login.nkey, &login.credentials].into_iter().flatten().count() > 1 {
-                reader.error("url", "has several logins; keep one of password, token, nkey and credentials");
+                reader.error("url", "has several credentials; keep one of password, token, nkey and credentials");
             }
         }
         Protocol::Redis => {

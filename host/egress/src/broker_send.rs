@@ -41,7 +41,7 @@ impl CallEgress {
     }
 
     fn spend_request(&self) -> Result<(), SendError> {
-        self.spend().map_err(|_| self.denied("this call has no outgoing request left (limits.requests)".into()))
+        self.spend().map_err(|_| self.denied("the call has reached its request limit (limits.requests)".into()))
     }
 
     fn admit_content(&self, message: &Outgoing) -> Result<(), SendError> {

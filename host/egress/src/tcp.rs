@@ -31,7 +31,7 @@ impl CallEgress {
             _ if !self.grants_tcp() => {
                 denied("no TCP is granted; to allow it, add \"host:port\" to [grants] tcp of the plugin's manifest")
             }
-            Transport::Script(_) => denied("a golden message plays HTTP, and no TCP"),
+            Transport::Script(_) => denied("test cases can't mock TCP connections"),
             Transport::Network(_) => Ok(()),
         };
         admitted.inspect_err(|error| self.note(error))

@@ -70,20 +70,19 @@ fn paths_in(file: &str, text: &str) -> Vec<String> {
 /// Returns whether a string that follows `before` names an import. Types need no file at run time.
 fn is_import(before: &str) -> bool {
     let before = before.trim_end();
-    if !before.ends_with("from") && !before.ends_with("import") {
-        return false;
-    }
-    let Some(start) = before.rfind("import ").max(before.rfind("export ")).filter(|_| before.ends_with("from")) else {
-        return !is_in_comment(before);
+    let before =
+        before.strip_suffix("*/").and_then(|rest| rest.rsplit_once("/*")).map_or(before, |(code, _)| code.trim_end());
+    let Some(before) = before.strip_suffix("from").filter(|rest| !is_in_comment(rest)) else {
+        return before.ends_with("import") && !is_in_comment(before);
     };
-    let clause = before[start + "import ".len()..].trim_start();
-    let names = clause.strip_prefix('{').and_then(|rest| rest.split('}').next());
+    let starts =
+        ["import", "export"].map(|word| before.rmatch_indices(word).find(|(at, _)| !is_in_comment(&before[..*at])));
+    let clause = starts.into_iter().flatten().max().map_or("", |(at, word)| before[at + word.len()..].trim());
+    let names =
+        clause.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).filter(|names| names.contains("type "));
     let are_types =
         |names: &str| names.split(',').map(str::trim).all(|name| name.is_empty() || name.starts_with("type "));
-    let is_type = clause.starts_with("type ")
-        || clause.starts_with("type{")
-        || names.is_some_and(|names| names.contains("type ") && are_types(names));
-    !is_type && !is_in_comment(&before[..start])
+    !(clause.starts_with("type ") || clause.starts_with("type{") || names.is_some_and(are_types))
 }
 
 fn is_in_comment(before: &str) -> bool {
@@ -117,6 +116,8 @@ mod tests {
             ("import './setup.mjs'", Some("lib/setup.mjs")),
             ("export * from './c/d.ts'", Some("lib/c/d.ts")),
             ("import { type A, b } from './b.ts'", Some("lib/b.ts")),
+            ("import {\n  // export helpers\n  a,\n} from /* here */ './a.js'", Some("lib/a.js")),
+            ("import type from './a.js'", Some("lib/a.js")),
             ("import type { A } from './types.ts'", None),
             ("import { type A, type B, } from './types.ts'", None),
             ("// import { a } from './old.ts'", None),

@@ -67,7 +67,7 @@ impl Person {
         entry.changed = i64::try_from(changed).ok();
         let summary = format!("{action} of {} by {} ({via}): {changed} changed", entry.what, entry.who);
         match store.keep(&entry).await {
-            Err(error) => warn!("{summary}; the change is made, but not kept in the database: {error}"),
+            Err(error) => warn!("{summary}; the change was made, but is missing from the audit log: {error}"),
             Ok(()) if self.via == Via::Command => {}
             Ok(()) => info!("{summary}"),
         }

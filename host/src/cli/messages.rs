@@ -99,7 +99,7 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
         let older = if found.older.is_empty() { "" } else { ", and older undelivered ones" };
         let searched = found.searched.map(|searched| find::only_searched(searched, after) + older);
         let notes: Vec<String> =
-            [shown, searched, Some(format!("go on with --after {next}"))].into_iter().flatten().collect();
+            [shown, searched, Some(format!("continue with --after {next}"))].into_iter().flatten().collect();
         output::note(&notes.join("; "));
     }
     Ok(())

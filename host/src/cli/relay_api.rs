@@ -19,7 +19,7 @@ pub async fn get(
 ) -> anyhow::Result<Value> {
     timeout(patience, ask(address, path, token))
         .await
-        .with_context(|| format!("the relay at {address} did not answer within {} s", patience.as_secs()))?
+        .with_context(|| format!("the relay at {address} did not respond within {} s", patience.as_secs()))?
 }
 
 async fn ask(address: SocketAddr, path: &str, token: Option<&SecretString>) -> anyhow::Result<Value> {
@@ -38,7 +38,7 @@ async fn ask(address: SocketAddr, path: &str, token: Option<&SecretString>) -> a
         format!("{address} is served by another program than a relay; name the relay's address with --admin")
     })?;
     if !head.lines().next().is_some_and(|status| status.contains(" 200")) {
-        bail!("the relay at {address} answered: {}", body.trim());
+        bail!("the relay at {address} responded: {}", body.trim());
     }
-    serde_json::from_str(body).context("the relay's answer is not JSON")
+    serde_json::from_str(body).context("the relay's response is not JSON")
 }

@@ -34,7 +34,7 @@ impl StoreError {
 
     /// The error of a statement that did not answer in time.
     pub(crate) fn late(after: Duration) -> Self {
-        StoreError::Unavailable(format!("no answer within {:.1} s; the connection was closed", after.as_secs_f64()))
+        StoreError::Unavailable(format!("no response within {:.1} s; the connection was closed", after.as_secs_f64()))
     }
 
     pub(crate) fn aborted(error: JoinError) -> Self {

@@ -48,7 +48,7 @@ impl<'a> Outgoing<'a> {
             Some(_) if payload.is_empty() => "\n".into(),
             // A body can contain only the characters of XML.
             Some(_) => STANDARD.encode(payload).into(),
-            None => str::from_utf8(payload).map_err(|error| format!("the payload is no text: {error}"))?.into(),
+            None => str::from_utf8(payload).map_err(|error| format!("the payload is not text: {error}"))?.into(),
         };
         let attributes = attributes(message, settings, traceparent)?;
         let bytes = attributes
@@ -130,7 +130,7 @@ pub fn check_attribute_name(name: &str) -> Result<(), String> {
     let is_reserved = ["aws.", "amazon."].iter().any(|prefix| name.to_ascii_lowercase().starts_with(prefix));
     if name.len() > 256 || is_reserved || !name.split('.').all(is_word) {
         return Err(format!(
-            "{name:?} is no name for an attribute (up to 256 letters, digits, \"_\", \"-\" and inner dots; not \"aws.…\" or \"amazon.…\")"
+            "{name:?} is not a valid name for an attribute (up to 256 letters, digits, \"_\", \"-\" and inner dots; not \"aws.…\" or \"amazon.…\")"
         ));
     }
     Ok(())
@@ -214,7 +214,7 @@ mod tests {
             |headers| sent(&Fields { headers: &pairs(headers), ..ORDER }, &[], false).map(|sent| sent.attributes);
 
         assert_eq!(with(&[("outboxd-id", "other"), ("outboxd-key", "other"), ("empty", "")]), with(&[]));
-        assert!(with(&[("a b", "v")]).unwrap_err().starts_with("the header \"a b\" is no name"));
+        assert!(with(&[("a b", "v")]).unwrap_err().starts_with("the header \"a b\" is not a valid name"));
     }
 
     #[test]

@@ -41,7 +41,7 @@ impl Target {
         let region =
             region.or(own_region).ok_or_else(|| format!("{address:?} names no region; add the setting `region`"))?;
         if region.is_empty() || !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
-            return Err(format!("{region:?} is no region; write it as in \"eu-west-1\""));
+            return Err(format!("{region:?} is not a valid region; write it as in \"eu-west-1\""));
         }
         let endpoint = endpoint.map_or(own_endpoint, str::to_owned);
         Ok(Target { service, address: address.into(), endpoint, region: region.into() })
@@ -54,7 +54,7 @@ impl Target {
 
 fn of_queue(url: &str) -> Result<(String, Option<&str>), String> {
     let [scheme @ ("https:" | "http:"), "", host, _, ..] = url.split('/').collect::<Vec<_>>()[..] else {
-        return Err(format!("{url:?} is no URL of a queue; write https://sqs.REGION.amazonaws.com/ACCOUNT/NAME"));
+        return Err(format!("{url:?} is not a queue URL; write https://sqs.REGION.amazonaws.com/ACCOUNT/NAME"));
     };
     let region = host.split('.').skip_while(|label| !matches!(*label, "sqs" | "sqs-fips")).nth(1);
     Ok((format!("{scheme}//{host}/"), region))
@@ -62,7 +62,7 @@ fn of_queue(url: &str) -> Result<(String, Option<&str>), String> {
 
 fn of_topic(arn: &str) -> Result<(String, Option<&str>), String> {
     let ["arn", partition, "sns", region, _, _] = arn.split(':').collect::<Vec<_>>()[..] else {
-        return Err(format!("{arn:?} is no ARN of a topic; write arn:aws:sns:REGION:ACCOUNT:NAME"));
+        return Err(format!("{arn:?} is not a topic ARN; write arn:aws:sns:REGION:ACCOUNT:NAME"));
     };
     let domain = match partition {
         "aws-cn" => "amazonaws.com.cn",

@@ -141,7 +141,7 @@ pub mod tests {
             (&[("destinaton", "orders")][..], "unknown setting \"destinaton\""),
             (&[("header.", "a")], "unknown setting \"header.\""),
             (&[("destination", "")], "`destination` is empty"),
-            (&[("key", "{kay}")], "setting `key`: {kay} is no place"),
+            (&[("key", "{kay}")], "setting `key`: {kay} is not a known placeholder"),
             (&[("header.token", "{{secret:TOKEN}}")], "for HTTP only"),
             (&[("format", "cloudevents")], "\"cloudevents-binary\""),
             (&[("property.user_id", "a")], "unknown property \"user_id\""),

@@ -13,6 +13,8 @@ interface Timer {
   hasRef: boolean;
   isCleared: boolean;
   delayMs: number;
+  /** The value of `requestsEnded` when it was started. */
+  requestsEnded: number;
 }
 
 /** How many timers may start after the handler has returned. */
@@ -28,6 +30,7 @@ let lastTimerId = 0;
 let lastEarlierTimerId = 0;
 /** The callbacks of the requests in flight, by ID. */
 const requests = new Map<number, (result: Exchanged | Error) => void>();
+let requestsEnded = 0;
 /** Errors by the rejected promise or the callback that they came from. */
 const unhandled = new Map<unknown, unknown>();
 
@@ -95,7 +98,16 @@ export function startTimer(run: () => void, delay: unknown, kind: 'once' | 'inte
   const repeats = kind === 'interval';
   const delayMs = Math.min(Math.max(Number(delay) || 0, repeats ? 1 : 0), DELAY_MS_MAX);
   lastTimerId += 1;
-  const timer = { id: lastTimerId, dueMs: 0, run, repeats, hasRef: kind !== 'background', isCleared: false, delayMs };
+  const timer = {
+    id: lastTimerId,
+    dueMs: 0,
+    run,
+    repeats,
+    hasRef: kind !== 'background',
+    isCleared: false,
+    delayMs,
+    requestsEnded,
+  };
   schedule(timer);
   return new Timeout(timer);
 }
@@ -167,6 +179,7 @@ function runNextEvent(): void {
     if (finished) {
       const callback = requests.get(finished[0]);
       requests.delete(finished[0]);
+      requestsEnded += 1;
       callback?.(finished[1]);
       host.runJobs();
       return;
@@ -180,20 +193,22 @@ function runNextEvent(): void {
  * delays no message, and work behind a forgotten `await` is not lost. Intervals end here.
  */
 export function runRemainingEvents(): void {
-  let turnsLeft = timers.size + LATE_TIMERS_MAX;
+  let turnsLeft = timers.size + requests.size + LATE_TIMERS_MAX;
   let hasStoppedInterval = false;
-  for (;;) {
-    while (requests.size > 0) runNextEvent();
-    const timer = nextTimer();
-    if (!timer) break;
-    turnsLeft -= 1;
-    if (turnsLeft < 0) host.exit('timers keep starting new timers after handle has returned: clear them, or call unref()');
-    if (timer.hasRef && !timer.repeats) {
-      skipTo(timer.dueMs);
-      fire(timer);
-    } else {
+  while (timers.size + requests.size > 0) {
+    for (const timer of timers.values()) {
+      // A timeout without a ref may still have to abort a request.
+      if (!timer.repeats && (timer.hasRef || requests.size > 0)) continue;
       timers.delete(timer.id);
       if (timer.hasRef && timer.id > lastEarlierTimerId) hasStoppedInterval = true;
+    }
+    turnsLeft -= 1;
+    if (turnsLeft < 0) host.exit('timers keep starting new timers after handle has returned: clear them, or call unref()');
+    const timer = nextTimer();
+    if (requests.size > 0) runNextEvent();
+    else if (timer) {
+      skipTo(timer.dueMs);
+      fire(timer);
     }
   }
   if (hasStoppedInterval) host.log('warn', '', INTERVAL_STOPPED);
@@ -218,6 +233,8 @@ function nextTimer(): Timer | undefined {
 function fire(timer: Timer): void {
   if (timer.repeats) schedule(timer);
   else timers.delete(timer.id);
+  // Whether its requests come before those that follow a response depends on the target.
+  if (requests.size > 0 || timer.requestsEnded !== requestsEnded) host.setOverlapping();
   runDetached(timer.run);
   host.runJobs();
 }

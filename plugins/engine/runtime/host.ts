@@ -64,6 +64,7 @@ interface Host {
   ): number;
   waitForRequest(timeoutMs: number | undefined): [id: number, result: Exchanged | Error] | undefined;
   abortRequest(id: number): void;
+  setOverlapping(): void;
   nextKey(method: string, url: string, body: Uint8Array): string;
   packHeaders(headers: object, defaultType: string | undefined): PackedHeaders | undefined;
   unpackHeaders(headers: PackedHeaders): Pairs;
@@ -71,6 +72,7 @@ interface Host {
   // src/secrets.rs
   placeholder(name: string): string;
   findPlaceholder(text: string): number | undefined;
+  hasMarker(bytes: Uint8Array): boolean;
   readSecret(name: string): string;
   sign(secret: string, algorithm: string, data: Uint8Array): Uint8Array;
 

@@ -12,7 +12,7 @@ use crate::secrets;
 struct Step {
     key: String,
     requests: u32,
-    /// A response has arrived while other requests are still in flight.
+    /// The code that runs now has raced a request: it follows a response while others are in flight, or a timer.
     is_overlapping: bool,
     /// The hashes of the requests whose order depends on how fast their targets were.
     unordered: Vec<String>,
@@ -43,7 +43,13 @@ pub fn next(method: &str, url: &str, body: &[u8]) -> String {
         }
         if step.is_overlapping || !step.unordered.is_empty() {
             let line = format!("{method} {}\n", secrets::without_marker(url));
-            let hash = Sha1::new().chain_update(line).chain_update(body).finalize();
+            // A multipart body starts with its boundary, which is random.
+            let lines = body.split(|byte| matches!(byte, b'\r' | b'\n'));
+            let boundary = lines.clone().next().filter(|first| first.starts_with(b"--"));
+            let lines = lines.filter(|line| boundary.is_none_or(|boundary| !line.starts_with(boundary)));
+            let hash = lines
+                .fold(Sha1::new().chain_update(line), |hash, line| hash.chain_update(line).chain_update("\n"))
+                .finalize();
             let hash: String = hash[..8].iter().map(|byte| format!("{byte:02x}")).collect();
             step.unordered.push(hash.clone());
             return format!("{key}-{hash}-{}", step.unordered.iter().filter(|other| **other == hash).count());

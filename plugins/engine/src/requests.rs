@@ -6,7 +6,7 @@
 use std::cell::Cell;
 use std::io::Read as _;
 
-use flate2::read::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
+use flate2::bufread::{DeflateDecoder, GzDecoder, ZlibDecoder};
 use rquickjs::convert::{Coerced, List};
 use rquickjs::{Ctx, FromJs, IntoJs, Object, Result, Value};
 
@@ -31,6 +31,7 @@ pub fn define(host: &Object<'_>) -> Result<()> {
         end_request();
     })?;
     values::define(host, "nextKey", |method: Text, url: Text, body: Bytes| keys::next(&method.0, &url.0, &body.0))?;
+    values::define(host, "setOverlapping", || keys::set_overlapping(true))?;
     values::define(host, "packHeaders", pack_headers)?;
     values::define(host, "unpackHeaders", |packed: Text| Pairs(unpack(&packed.0)))
 }
@@ -100,7 +101,10 @@ fn end_request() {
 /// Decompresses the body. The headers then no longer name its encoding, or a library would decompress it again.
 fn exchanged(http::Response { status, mut headers, mut body }: http::Response) -> Exchanged {
     let header = |wanted: &str| headers.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.trim());
-    let mut problem = header("outboxd-cut").map(|why| format!("the response is incomplete: {why}"));
+    let mut problem = header("outboxd-cut").map(|why| match body.len() {
+        0 => format!("the response is incomplete, with an empty body: {why}"),
+        _ => format!("the response is incomplete: {why}"),
+    });
     let encoding = header("content-encoding").filter(|_| problem.is_none() && !body.is_empty());
     match encoding.and_then(|encoding| decompressed(&encoding.to_ascii_lowercase(), &body)) {
         Some(Ok(content)) => {
@@ -117,7 +121,7 @@ fn exchanged(http::Response { status, mut headers, mut body }: http::Response) -
 fn decompressed(encoding: &str, body: &[u8]) -> Option<std::result::Result<Vec<u8>, String>> {
     let mut content = Vec::new();
     let read = match encoding {
-        "gzip" | "x-gzip" => MultiGzDecoder::new(body).read_to_end(&mut content),
+        "gzip" | "x-gzip" => gunzip(body, &mut content),
         // Some servers leave out the zlib header.
         "deflate" if body[0] & 0x0f == 8 => ZlibDecoder::new(body).read_to_end(&mut content),
         "deflate" => DeflateDecoder::new(body).read_to_end(&mut content),
@@ -127,6 +131,16 @@ fn decompressed(encoding: &str, body: &[u8]) -> Option<std::result::Result<Vec<u
         _ => return None,
     };
     Some(read.map(|_| content).map_err(|error| error.to_string()))
+}
+
+/// Reads every member. As in Node.js, other bytes after the last one are ignored.
+fn gunzip(mut body: &[u8], content: &mut Vec<u8>) -> std::io::Result<usize> {
+    loop {
+        GzDecoder::new(&mut body).read_to_end(content)?;
+        if !body.starts_with(&[0x1f, 0x8b]) {
+            return Ok(content.len());
+        }
+    }
 }
 
 /// Returns what `fetch` sends for an object of names and values. Returns `None` if one is invalid, repeated, or neither a string nor

@@ -21,6 +21,10 @@ pub fn define(host: &Object<'_>) -> Result<()> {
     values::define(host, "findPlaceholder", |text: Text| {
         MARKER.with_borrow(|marker| find(marker.as_deref(), &text.0))
     })?;
+    values::define(host, "hasMarker", |bytes: Bytes| {
+        let contains = |marker: &str| !marker.is_empty() && String::from_utf8_lossy(&bytes.0).contains(marker);
+        MARKER.with_borrow(|marker| marker.as_deref().is_some_and(contains))
+    })?;
     values::define(host, "readSecret", |ctx: Ctx<'_>, name: Text| {
         secrets::read(&name.0).map_err(|why| Exception::throw_message(&ctx, &why))
     })?;

@@ -91,7 +91,7 @@ impl Template {
         match &self.0[..] {
             [Piece::Field(field)] => match field.of(message)? {
                 // Only settings may ask for a secret, never a message.
-                value if value.contains("{{") => Err(format!("the message's {} is no URL", field.name())),
+                value if value.contains("{{") => Err(format!("the message's {} is not a valid URL", field.name())),
                 value => Ok(value.into_owned()),
             },
             _ => self.fill(message, |field, value| match value {
@@ -139,7 +139,7 @@ fn field(name: &str) -> Result<Field, String> {
         _ => match name.strip_prefix("header.") {
             Some(header) if !header.is_empty() => Ok(Field::Header(header.to_ascii_lowercase())),
             _ => Err(format!(
-                "{{{name}}} is no place for a value; known: {{id}}, {{topic}}, {{key}}, {{outbox}}, {{header.NAME}}"
+                "{{{name}}} is not a known placeholder; known: {{id}}, {{topic}}, {{key}}, {{outbox}}, {{header.NAME}}"
             )),
         },
     }
@@ -172,7 +172,7 @@ impl Field {
             }
         };
         let value = value.filter(|value| !value.is_empty()).map(Cow::Borrowed);
-        value.ok_or_else(|| format!("the message has no {}, which the settings ask for", self.name()))
+        value.ok_or_else(|| format!("the message has no {}, which the settings require", self.name()))
     }
 }
 
@@ -240,7 +240,7 @@ mod tests {
     fn a_place_alone_is_a_whole_url() {
         assert_eq!(url("{key}", "https://a.example/x?y").as_deref(), Ok("https://a.example/x?y"));
         assert_eq!(url("{{secret:HOOK}}", "k").as_deref(), Ok("{{secret:HOOK}}"));
-        assert!(url("{key}", "{{secret:HOOK}}").unwrap_err().contains("no URL"));
+        assert!(url("{key}", "{{secret:HOOK}}").unwrap_err().contains("not a valid URL"));
     }
 
     #[test]
@@ -249,7 +249,7 @@ mod tests {
 
         let error = template.url(&message("k", &[])).unwrap_err();
 
-        assert_eq!(error, "the message has no header \"tenant\", which the settings ask for");
+        assert_eq!(error, "the message has no header \"tenant\", which the settings require");
         assert!(url("https://a.example/{key}", "").is_err());
     }
 
@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn wrong_places_are_named() {
-        assert!(Template::parse("{kay}").unwrap_err().starts_with("{kay} is no place"));
+        assert!(Template::parse("{kay}").unwrap_err().starts_with("{kay} is not a known placeholder"));
         assert!(Template::parse("{header.}").is_err());
         assert!(Template::parse("https://a.example/{key").unwrap_err().contains("not closed"));
         assert!(Template::parse("{{secret:K}").is_err());

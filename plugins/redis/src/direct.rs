@@ -70,7 +70,7 @@ pub fn deliver(message: &Message, stream: String, addresses: &str) -> Result<(),
             memory = tagged;
         } else {
             // Redis may take later what it refuses now, for want of memory, a primary or a right: nothing here is the message's fault.
-            return Err(retry(format!("Redis answered: {error}"), None));
+            return Err(retry(format!("Redis responded: {error}"), None));
         }
     }
     Err(retry(format!("the cluster sends {stream} from node to node, at last to {}", node.address), None))
@@ -167,11 +167,11 @@ fn log_in(address: &str) -> Result<Connection, Failure> {
 fn broken(address: &str, error: &io::Error) -> Failure {
     let hint = match error.kind() {
         io::ErrorKind::PermissionDenied => {
-            "; each node of a cluster, as it names itself, has to stand in [grants] tcp of the manifest and [sandbox] tcp of outboxd.toml"
+            "; each node of a cluster, as it names itself, must be in [grants] tcp of the manifest and [sandbox] tcp of outboxd.toml"
         }
         _ => "",
     };
-    retry(format!("Redis at {address} did not answer: {error}{hint}"), None)
+    retry(format!("Redis at {address} did not respond: {error}{hint}"), None)
 }
 
 fn wrong_address(addresses: &str) -> Failure {

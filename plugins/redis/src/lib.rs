@@ -28,7 +28,10 @@ fn through_the_relay(message: &Message, stream: String, broker: &str) -> Result<
         ));
     }
     if broker::protocol_of(broker).is_some_and(|protocol| protocol != Protocol::Redis) {
-        return Err(retry(format!("broker {broker:?} is no Redis: use component = \"builtin:broker\""), None));
+        return Err(retry(
+            format!("broker {broker:?} is not a Redis broker: use component = \"builtin:broker\""),
+            None,
+        ));
     }
     // The key travels among the fields, so that an entry has the same order of fields both ways.
     let entry = Outgoing {

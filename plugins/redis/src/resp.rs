@@ -98,7 +98,7 @@ impl<S: Read + Write> Connection<S> {
 
 fn odd(what: &str) -> io::Error {
     let shown: String = what.chars().take(100).collect();
-    io::Error::new(io::ErrorKind::InvalidData, format!("this is not how Redis answers: {shown:?}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("invalid response from Redis: {shown:?}"))
 }
 
 #[cfg(test)]

@@ -103,19 +103,19 @@ impl Answer {
     /// The body as JSON. If it does not have this shape the message is tried again.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Failure> {
         serde_json::from_slice(&self.body)
-            .map_err(|error| retry(format!("the answer is not what this plugin reads: {error}: {}", self.text()), None))
+            .map_err(|error| retry(format!("the response has an unexpected format: {error}: {}", self.text()), None))
     }
 }
 
 fn no_answer(error: HttpError) -> String {
     match error {
         HttpError::Denied(what) => format!("denied: {what}"),
-        HttpError::Dns => "no answer: the host's name could not be resolved".into(),
-        HttpError::Connect => "no answer: connection refused or unreachable".into(),
-        HttpError::Tls => "no answer: the TLS handshake failed".into(),
-        HttpError::Timeout => "no answer in time".into(),
-        HttpError::TooLarge => "the answer was too large".into(),
-        HttpError::Protocol(what) => format!("no usable answer: {what}"),
+        HttpError::Dns => "no response: the host's name could not be resolved".into(),
+        HttpError::Connect => "no response: connection refused or unreachable".into(),
+        HttpError::Tls => "no response: the TLS handshake failed".into(),
+        HttpError::Timeout => "the request timed out".into(),
+        HttpError::TooLarge => "the response was too large".into(),
+        HttpError::Protocol(what) => format!("invalid response: {what}"),
     }
 }
 

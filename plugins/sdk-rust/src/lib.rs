@@ -64,7 +64,7 @@ impl Message {
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Failure> {
         serde_json::from_slice(&self.payload).map_err(|error| match self.is_binary() {
             true => cancel(format!("the payload is {}, but this plugin reads JSON: {error}", self.content_type())),
-            false => cancel(format!("the payload is not what this plugin reads: {error}")),
+            false => cancel(format!("the payload is in an unexpected format: {error}")),
         })
     }
 
@@ -171,7 +171,7 @@ pub fn save(value: &impl Serialize) -> Result<(), Failure> {
 /// of the plugin may read it.
 pub fn saved<T: DeserializeOwned>() -> Result<Option<T>, Failure> {
     let read = context::saved().map(|checkpoint| serde_json::from_slice(&checkpoint)).transpose();
-    read.map_err(|error| retry(format!("the checkpoint is not what this plugin reads: {error}"), None))
+    read.map_err(|error| retry(format!("the checkpoint has an unexpected format: {error}"), None))
 }
 
 /// Stands for a secret's value in a header: `format!("Bearer {}", secret("API_KEY"))`. The host fills it in on the way out, if
@@ -245,7 +245,7 @@ pub fn settings() -> Result<Vec<(String, String)>, Failure> {
 }
 
 fn to_json(what: &str, value: &impl Serialize) -> Result<Vec<u8>, Failure> {
-    serde_json::to_vec(value).map_err(|error| cancel(format!("the {what} is no JSON: {error}")))
+    serde_json::to_vec(value).map_err(|error| cancel(format!("the {what} is not valid JSON: {error}")))
 }
 
 fn milliseconds(time: Duration) -> u64 {

@@ -76,7 +76,7 @@ pub fn value_at<'a>(message: &'a Message, path: &str) -> Option<&'a RawValue> {
 
 fn scalar(message: &Message, path: &str) -> Result<String, String> {
     let value =
-        value_at(message, path).ok_or_else(|| format!("the payload has no {path:?}, which the settings ask for"))?;
+        value_at(message, path).ok_or_else(|| format!("the payload has no {path:?}, which the settings require"))?;
     let wrong = || format!("{path:?} in the payload must be a string, a number or a boolean");
     match value.get() {
         json if json.starts_with('"') => serde_json::from_str(json).map_err(|_| wrong()),

@@ -4,7 +4,7 @@ bool deliver(const outboxd_message *message, outboxd_failure *failure)
 {
     double total;
     if (!json_number(message->payload, "total", &total))
-        return cancel(failure, "the payload is not what this plugin reads: it has no number \"total\"");
+        return cancel(failure, "the payload is in an unexpected format: it has no number \"total\"");
     if (total < 0)
         return cancel(failure, "an order cannot cost less than nothing");
 

@@ -137,7 +137,7 @@ const outboxd_answer *request(const char *method, const char *url, const outboxd
     outboxd_plugin_http_response_t response;
     outboxd_plugin_http_http_error_t error;
     if (!outboxd_plugin_http_send(&request, &response, &error)) {
-        (void)!retry(failure, -1, "no answer: %s", no_answer(&error));
+        (void)!retry(failure, -1, "no response: %s", no_answer(&error));
         return NULL;
     }
     went_on(failure);

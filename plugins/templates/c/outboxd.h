@@ -112,7 +112,7 @@ bool saved(plugin_list_u8_t *checkpoint);
 const char *textf(const char *format, ...) __attribute__((format(printf, 1, 2)));
 plugin_list_u8_t bodyf(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
-// Reads a member of a JSON object. Returns false if the payload is no JSON, or has no such member of that kind. A string comes
+// Reads a member of a JSON object. Returns false if the payload is not valid JSON, or has no such member of that kind. A string comes
 // as it is written: escapes stay, so it fits into other JSON. For more than this, put a JSON library
 // beside this file.
 bool json_number(plugin_list_u8_t json, const char *name, double *number);

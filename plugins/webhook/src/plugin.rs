@@ -131,18 +131,20 @@ fn not_signed(secret: &str, error: SignError) -> String {
                 "no secret {secret:?}: set it in [secrets] of outboxd.toml and grant it in [grants.secrets] of the manifest"
             )
         }
-        SignError::WrongKind => format!("secret {secret:?} is no key: whsec_… and whsk_… are followed by base64"),
+        SignError::WrongKind => {
+            format!("secret {secret:?} is not a valid key: whsec_… and whsk_… are followed by base64")
+        }
     }
 }
 
 fn no_answer(error: HttpError) -> String {
     match error {
         HttpError::Denied(what) => format!("denied: {what}"),
-        HttpError::Dns => "no answer: the host's name could not be resolved".into(),
-        HttpError::Connect => "no answer: connection refused or unreachable".into(),
-        HttpError::Tls => "no answer: the TLS handshake failed".into(),
-        HttpError::Timeout => "no answer in time".into(),
-        HttpError::TooLarge => "the answer was too large".into(),
-        HttpError::Protocol(what) => format!("no usable answer: {what}"),
+        HttpError::Dns => "no response: the host's name could not be resolved".into(),
+        HttpError::Connect => "no response: connection refused or unreachable".into(),
+        HttpError::Tls => "no response: the TLS handshake failed".into(),
+        HttpError::Timeout => "the request timed out".into(),
+        HttpError::TooLarge => "the response was too large".into(),
+        HttpError::Protocol(what) => format!("invalid response: {what}"),
     }
 }

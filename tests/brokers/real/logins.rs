@@ -55,7 +55,7 @@ pub fn certificates_and_passwords_are_checked(peer: &Peer) {
     let authority = certificate("ca.pem");
     let relay = stage.relay_in(&[("SSL_CERT_FILE", authority.to_str().unwrap()), ("OUTBOXD_LOG", "debug")]);
     match peer.protocol {
-        Protocol::Nats => stage.wait_for_retry(&stage.publish(&topic, "{}"), &["no stream takes"]),
+        Protocol::Nats => stage.wait_for_retry(&stage.publish(&topic, "{}"), &["no stream accepts"]),
         _ => drop(stage.deliver(&topic)),
     }
     assert!(!relay.log().contains(PASSWORD));

@@ -11,7 +11,7 @@ super::as_every_broker!(Nats);
 #[test]
 fn a_message_waits_for_its_stream() {
     let peer = Peer::start(Nats);
-    each::a_message_waits_for_its_destination(&peer, "no stream takes", |stream| peer.create(stream));
+    each::a_message_waits_for_its_destination(&peer, "no stream accepts", |stream| peer.create(stream));
 }
 
 #[test]

@@ -15,7 +15,7 @@ super::as_every_broker!(Amqp);
 #[test]
 fn a_message_waits_for_its_queue() {
     let peer = Peer::shared(Amqp);
-    each::a_message_waits_for_its_destination(&peer, "no queue takes", |queue| peer.create(queue));
+    each::a_message_waits_for_its_destination(&peer, "no queue accepts", |queue| peer.create(queue));
 }
 
 #[test]

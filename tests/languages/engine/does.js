@@ -68,7 +68,7 @@ const actions = {
   locale: () => [1.5].toLocaleString('de-DE'),
   intl: () => new Intl.NumberFormat('de-DE'),
   'latin-1': () => new TextDecoder('latin1'),
-  stream: () => new Response('text').body,
+  stream: () => new Response('text').body.getReader(),
   rsa: () => crypto.subtle.importKey('pkcs8', new Uint8Array(), { name: 'RSA-PSS' }, false, ['sign']),
   'sign-with-a-placeholder': () =>
     crypto.subtle.importKey('raw', new TextEncoder().encode(secret('KEY')), { name: 'HMAC', hash: 'SHA-256' }, false, ['sign']),

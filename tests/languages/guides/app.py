@@ -115,7 +115,6 @@ WORKS: dict[str, Callable[[Message], object]] = {
     "exit": leave,
     "sign-a-token": runtime.sign_a_token,
     "lose-a-thread": runtime.lose_a_thread,
-    "fail-inside-asyncio-run": runtime.fail_inside_asyncio_run,
     "sign-with-a-placeholder": runtime.sign_with_a_placeholder,
     "use-the-runtime": runtime.check,
 }

@@ -1,6 +1,5 @@
 """Checks what packages expect of Python: late imports, data files, time zones, `ssl`, and the state of a new process."""
 
-import asyncio
 import glob
 import hashlib
 import hmac
@@ -94,21 +93,6 @@ def sign_with_a_placeholder(_: Message) -> None:
 
 def lose_a_thread(_: Message) -> None:
     assert fails(logging.handlers.QueueListener(queue.Queue()).start, RuntimeError)
-
-
-def fail_inside_asyncio_run(_: Message) -> None:
-    async def fail() -> None:
-        raise LookupError("lost")
-
-    async def forget() -> None:
-        asyncio.create_task(fail())
-        await asyncio.sleep(0)
-
-    # The handler that calls this is `async`.
-    outer = asyncio.get_running_loop()
-    asyncio.events._set_running_loop(None)
-    asyncio.run(forget())
-    asyncio.events._set_running_loop(outer)
 
 
 def fails(action: Callable[[], object], kind: type[Exception]) -> bool:

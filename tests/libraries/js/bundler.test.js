@@ -147,13 +147,12 @@ test('a package loads with unsupported modules, and throws when it calls them', 
 
 test('a package sees no stand-in for a function that it tests for, and gets undici, Atomics and form-data', async () => {
   const source = `const http = require('http'), FormData = require('form-data'), undici = require('undici');
-    const form = new FormData();
-    form.append('file', Buffer.from([0, 255]));
+    const form = () => ((form) => (form.append('file', Buffer.from([0, 255])), form))(new FormData());
     module.exports = { validates: typeof http.validateHeaderName === 'function', form, undici, Atomics };`;
   await assertValues(
     {
       'old.validates': false,
-      'old.form.getBuffer().includes(Buffer.from([13, 10, 0, 255, 13, 10]))': true,
+      'old.form().getBuffer().includes(Buffer.from([13, 10, 0, 255, 13, 10]))': true,
       "old.undici.request(setting('api'), { dispatcher: new old.undici.Agent() }).then(({ statusCode }) => statusCode)": 200,
       '((array) => [old.Atomics.add(array, 0, 2), array[0]])(Int32Array.of(1))': [1, 3],
     },

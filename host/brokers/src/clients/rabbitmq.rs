@@ -263,7 +263,7 @@ fn results(messages: &[&Outgoing], confirmations: Vec<Result<Confirmation, SendE
 }
 
 fn unroutable(message: &Outgoing) -> SendError {
-    SendError::Denied(format!("no queue takes {:?}; declare or bind one", message.destination))
+    SendError::Denied(format!("no queue accepts {:?}; declare or bind one", message.destination))
 }
 
 /// Other queues of the exchange may have taken the message.

@@ -112,7 +112,7 @@ export function checkText(field: string, text: unknown, isShown = true): string 
 
 export function checkId(id: unknown): string {
   if (typeof id !== 'string' || !UUID.test(id)) {
-    throw new Invalid(`the id ${typeof id === 'string' ? JSON.stringify(id) : `is ${kind(id)} and`} is no UUID`);
+    throw new Invalid(`the id ${typeof id === 'string' ? JSON.stringify(id) : `is ${kind(id)} and`} is not a valid UUID`);
   }
   return id.toLowerCase();
 }

@@ -76,7 +76,7 @@ function replace(original: unknown, field: string, hook: Encode): unknown {
  * `JSON.parse` would round a number.
  */
 function convert(value: unknown): unknown {
-  if (typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`${value} is no number of JSON`);
+  if (typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`${value} is not a valid JSON number`);
   if (typeof value === 'bigint') return String(value);
   if (typeof value !== 'object') return value;
   switch (builtinType(value)) {

@@ -16,7 +16,7 @@ export function tableParts(name: string): [schema: string | undefined, table: st
   const match = NAME.exec(name);
   if (match === null) {
     throw new Invalid(
-      `table ${JSON.stringify(name)} is no name: write table or schema.table, and put a part with other characters ` +
+      `table ${JSON.stringify(name)} is not a valid name: write table or schema.table, and put a part with other characters ` +
         'than letters, digits, "_", "$" and "-" in double quotes',
     );
   }

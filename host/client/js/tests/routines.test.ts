@@ -45,7 +45,7 @@ test('bad input gets one line', () => {
     [() => replace(unused, 'a', '', 1), 'the replace key is empty'],
     [() => replace(unused, 'a', 'r', 1, { maxWaitMs: -1 }), 'maxWaitMs is negative: -1'],
     [() => cancel(unused, '', 'k'), 'the topic is empty'],
-    [() => cancelId(unused, '7'), 'the id "7" is no UUID'],
+    [() => cancelId(unused, '7'), 'the id "7" is not a valid UUID'],
   ];
   for (const [call, message] of cases) assert.throws(call, { name: 'Invalid', message });
 });

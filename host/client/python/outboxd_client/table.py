@@ -18,7 +18,7 @@ def table_parts(name: str) -> tuple[str | None, str]:
     match = _NAME.fullmatch(name)
     if match is None:
         raise Invalid(
-            f"table {quoted(name)} is no name: write table or schema.table, and put a part with other characters "
+            f"table {quoted(name)} is not a valid name: write table or schema.table, and put a part with other characters "
             'than letters, digits, "_", "$" and "-" in double quotes'
         )
     schema, table = (_unquoted(part) for part in (match[1] or "", match[2]))

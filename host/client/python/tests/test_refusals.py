@@ -88,7 +88,7 @@ def cursor_of_psycopg() -> Iterator[psycopg.Cursor[Any]]:
         (cursor_of_sqlite3, "is a cursor: pass its connection"),
         (lambda: given(ENGINE), "is an engine, which has no transaction: pass the session or connection"),
         (lambda: given(sessionmaker(ENGINE)), "is a session factory: pass the session"),
-        (lambda: given(POSTGRES_URL), "builtins.str is no connection or session of aiomysql, aiosqlite, asyncmy, "),
+        (lambda: given(POSTGRES_URL), "builtins.str is not a connection or session of aiomysql, aiosqlite, asyncmy, "),
     ],
 )
 def test_what_has_no_transaction_is_refused(make: Callable[[], Any], advice: str) -> None:
@@ -105,7 +105,7 @@ def test_what_has_no_transaction_is_refused(make: Callable[[], Any], advice: str
         (lambda: asyncmy.create_pool(**MYSQL_LOGIN), "is a pool"),
         (lambda: given_async(ASYNC_ENGINE), "is an engine, which has no transaction: pass the session or connection"),
         (lambda: given_async(async_sessionmaker(ASYNC_ENGINE)), "is a session factory: pass the session"),
-        (lambda: given_async(None), "NoneType is no connection or session of"),
+        (lambda: given_async(None), "NoneType is not a connection or session of"),
     ],
 )
 def test_what_has_no_transaction_is_refused_by_aio(make: Callable[[], Any], advice: str) -> None:
@@ -221,8 +221,8 @@ for _ in range(100_000):
         ({"id": "7"}, "the id is of type str; pass a uuid.UUID"),
         (
             {"table": "outbox; drop table orders"},
-            'table "outbox; drop table orders" is no name: write table or schema.table, and put a part with other characters '
-            'than letters, digits, "_", "$" and "-" in double quotes',
+            'table "outbox; drop table orders" is not a valid name: write table or schema.table, and put a part with '
+            'other characters than letters, digits, "_", "$" and "-" in double quotes',
         ),
         ({"table": "x" * 64}, f'table "{"x" * 64}": a name has at most 63 bytes'),
     ],

@@ -27,7 +27,7 @@ pub(crate) enum Culprit {
 pub enum Asked<'a> {
     /// The host of a URL.
     Host(&'a str),
-    /// A text that is no URL.
+    /// A text that is not a valid URL.
     Url(&'a str),
     /// A header's name or value, or a method.
     Text(&'a str),

@@ -42,7 +42,7 @@ impl fmt::Display for EgressError {
         match self {
             EgressError::Denied(why) => write!(f, "denied: {why}"),
             EgressError::RequestsSpent => {
-                f.write_str("denied: this call has no outgoing request left (limits.requests)")
+                f.write_str("denied: the call has reached its request limit (limits.requests)")
             }
             EgressError::UrlTooLong => f.write_str("denied: the URL is longer than 8 KiB"),
             EgressError::HeadersTooLarge => f.write_str("denied: more than 100 headers, or more than 64 KiB of them"),
@@ -52,12 +52,12 @@ impl fmt::Display for EgressError {
             ),
             EgressError::Dns(why) => write!(f, "the name cannot be resolved: {why}"),
             EgressError::Connect(why) => write!(f, "no connection: {why}"),
-            EgressError::ConnectTimeout => f.write_str("no connection in time"),
+            EgressError::ConnectTimeout => f.write_str("the connection timed out"),
             EgressError::Tls(why) => write!(f, "TLS failed: {why}"),
             EgressError::Certificate(why) => write!(f, "TLS failed: the certificate is not trusted: {why}"),
-            EgressError::FirstByteTimeout => f.write_str("no answer in time"),
-            EgressError::BetweenBytesTimeout => f.write_str("the answer stopped half-way"),
-            EgressError::Timeout => f.write_str("no whole answer in the time the plugin allowed"),
+            EgressError::FirstByteTimeout => f.write_str("the request timed out"),
+            EgressError::BetweenBytesTimeout => f.write_str("the response timed out after it had begun"),
+            EgressError::Timeout => f.write_str("the plugin's own timeout expired"),
             EgressError::UploadCut(status) => write!(
                 f,
                 "the target responded {status} early, but the upload did not finish; it must read the whole request body or close the connection"

@@ -47,7 +47,7 @@ impl Host {
     pub fn parse(text: &str) -> Result<Host, String> {
         if let Some(inner) = text.strip_prefix('[') {
             let inner = inner.strip_suffix(']').ok_or_else(|| format!("{text:?} lacks its closing bracket"))?;
-            let ip: Ipv6Addr = inner.parse().map_err(|_| format!("{text:?} is no IPv6 address"))?;
+            let ip: Ipv6Addr = inner.parse().map_err(|_| format!("{text:?} is not a valid IPv6 address"))?;
             return Ok(Host::Ip(IpAddr::V6(ip)));
         }
         let name = text.to_ascii_lowercase();
@@ -61,7 +61,7 @@ impl Host {
         };
         if !name.split('.').all(is_label) {
             return Err(format!(
-                "{text:?} is no host name: letters, digits, \"-\", \"_\" and single dots between them"
+                "{text:?} is not a valid host name: letters, digits, \"-\", \"_\" and single dots between them"
             ));
         }
         let last = name.rsplit('.').next().unwrap_or_default();
@@ -108,7 +108,7 @@ impl Destination {
         let port = match port {
             None => scheme.default_port(),
             // Not quoted: it may be the start of a password that contains a slash.
-            Some(digits) => parse_port(digits).map_err(|_| "the text after the host is no port from 1 to 65535")?,
+            Some(digits) => parse_port(digits).map_err(|_| "the text after the host is not a port from 1 to 65535")?,
         };
         Ok(Destination { scheme, host: Host::parse(host)?, port })
     }
@@ -133,7 +133,7 @@ pub(crate) fn split_port(authority: &str) -> Result<(&str, Option<&str>), String
     match rest.strip_prefix(':') {
         Some(port) => Ok((host, Some(port))),
         None if rest.is_empty() => Ok((host, None)),
-        None => Err(format!("{authority:?} is no host and port")),
+        None => Err(format!("{authority:?} is not a valid host and port")),
     }
 }
 
@@ -148,7 +148,7 @@ pub(crate) fn parse_port(digits: &str) -> Result<u16, String> {
         .parse()
         .ok()
         .filter(|port| plain && *port > 0)
-        .ok_or_else(|| format!("{digits:?} is no port from 1 to 65535"))
+        .ok_or_else(|| format!("{digits:?} is not a port from 1 to 65535"))
 }
 
 /// The destinations of one grant: `https://hooks.example.com`, `https://*.example.net:8443`, `http://10.0.0.7:8080`,

@@ -66,7 +66,7 @@ impl EgressPolicy {
         // The path goes into the request line, where an absolute URL would name another host than the one that is
         // checked.
         if !(path.is_empty() || path.starts_with('/') || path.starts_with('?')) {
-            return refuse(format!("{:?} is no path", crop(path)));
+            return refuse(format!("{:?} is not a valid path", crop(path)));
         }
         let destination = Destination::of(uri).map_err(EgressError::Denied)?;
         if !hosts.iter().any(|pattern| pattern.matches(&destination)) {

@@ -152,12 +152,12 @@ impl Connector {
     ) -> Result<TlsStream<TcpStream>, EgressError> {
         let name = match host {
             Host::Name(name) => ServerName::try_from(name.clone())
-                .map_err(|_| EgressError::Tls(format!("{name:?} is no name for a certificate")))?,
+                .map_err(|_| EgressError::Tls(format!("{name:?} is not a valid name for a certificate")))?,
             Host::Ip(ip) => ServerName::from(*ip),
         };
         let handshake = TlsConnector::from(self.tls.clone()).connect(name, tcp);
         match timeout_at(until, handshake).await {
-            Err(_) => Err(EgressError::Tls("no handshake in time".into())),
+            Err(_) => Err(EgressError::Tls("the handshake timed out".into())),
             Ok(done) => done.map_err(|error| failure::of_handshake(host, &error)),
         }
     }

@@ -105,7 +105,7 @@ impl CallEgress {
         }
         // In a test case, that is also what reading the secret returns.
         if self.received_placeholders.lock().contains(name) && matches!(self.gateway.transport, Transport::Network(_)) {
-            return Err(EgressError::Denied("a response or a checkpoint may not ask for a secret".into()));
+            return Err(EgressError::Denied("a response or a checkpoint cannot supply a secret's placeholder".into()));
         }
         let placeholder = literal(name);
         // A payload that merely mentions the placeholder must not keep the plugin from authenticating.
@@ -113,21 +113,34 @@ impl CallEgress {
             !is_credential_name(header.as_str())
                 || self.any_message_value(|value| value.contains(&placeholder) && text.contains(value))
         };
-        match self.message_asks_for(&placeholder) && header.is_none_or(may_be_copied) {
-            true => Err(EgressError::Denied("a message may not ask for a secret".into())),
+        let is_in_settings = || self.gateway.settings.iter().any(|setting| setting.contains(&placeholder));
+        let is_in_message =
+            || !is_in_settings() && (self.message_asks_for(&placeholder) || self.may_be_joined(&placeholder));
+        match header.is_none_or(may_be_copied) && is_in_message() {
+            true => Err(EgressError::Denied("a message cannot supply a secret's placeholder".into())),
             false => Ok(()),
         }
     }
 
-    /// Restores each `{{secret:NAME}}` that a URL library has escaped. If a message has a brace, the plugin may have
-    /// joined the placeholder from its fields.
+    /// Returns whether a value of a message ends with the start of `text`, so that joining its fields could spell that.
+    fn may_be_joined(&self, text: &str) -> bool {
+        self.any_message_value(|value| {
+            (1..text.len()).filter_map(|end| text.get(..end)).any(|start| value.ends_with(start))
+        })
+    }
+
+    /// Restores each `{{secret:NAME}}` that a URL library has escaped.
     pub(super) fn unescaped<'a>(&self, url: &'a str) -> Cow<'a, str> {
         let is_escaped = url.contains("%7B%7Bsecret") && self.marker.lock().is_none();
-        if !is_escaped || self.any_message_value(|value| value.contains(['{', '}']) || mentions(value.as_bytes(), "{{"))
-        {
+        if !is_escaped {
             return url.into();
         }
-        let names = self.gateway.policy.secrets.keys().filter(|name| !self.is_data(name));
+        let names = self
+            .gateway
+            .policy
+            .secrets
+            .keys()
+            .filter(|name| !self.is_data(name) && !self.may_be_joined(&literal(name)));
         let forms = names
             .flat_map(|name| [":", "%3A"].map(|colon| (format!("%7B%7Bsecret{colon}{name}%7D%7D"), literal(name))));
         forms.fold(url.to_owned(), |url, (escaped, placeholder)| url.replace(&escaped, &placeholder)).into()

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue, USER_AGENT};
 use http::{Method, Request, Response, StatusCode};
 use outboxd_core::failure::Dependency;
-use outboxd_core::{Contact, Target};
+use outboxd_core::{Contact, Target, is_credential_name};
 use secrecy::ExposeSecret;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -185,6 +185,10 @@ impl CallEgress {
             let text = String::from_utf8_lossy(value.as_bytes());
             let is_basic = text.get(..6).is_some_and(|scheme| scheme.eq_ignore_ascii_case("basic "));
             let place = if is_basic { Place::BasicHeader } else { Place::Encoded };
+            self.check_unfilled(name.as_str().as_bytes(), Place::Encoded)?;
+            if text.contains('{') && is_credential_name(name.as_str()) {
+                self.check_credential_header(&text)?;
+            }
             match self.placeholders(&text) {
                 Some(_) if text.as_bytes() != value.as_bytes() => {
                     return Err(EgressError::Denied("a header with a secret's placeholder must be valid UTF-8".into()));

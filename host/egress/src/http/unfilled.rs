@@ -29,6 +29,8 @@ pub(crate) enum Place {
     Form,
     Body,
     BrokerMessage,
+    /// A checkpoint or a follow-up, which a later call gets as ordinary text.
+    Stored,
 }
 
 /// Marks a request whose body is in memory already.
@@ -55,9 +57,32 @@ impl CallEgress {
             }
             Place::Encoded => ("once it is encoded", read),
             Place::Body => ("inside a body", read),
+            Place::Stored => ("in a later call", "store the secret's name instead".into()),
             Place::BrokerMessage => ("inside a broker message", read),
         };
         Err(EgressError::Denied(format!("the placeholder of secret {name:?} cannot be filled in {place}; {fix}")))
+    }
+
+    /// Fails if a checkpoint or a follow-up contains a placeholder with the call's marker.
+    pub fn check_stored(&self, text: &[u8]) -> Result<(), String> {
+        let has_marker = self.marker.lock().is_some();
+        if has_marker {
+            self.check_unfilled(text, Place::Stored).map_err(|error| error.to_string().replace("denied: ", ""))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Fails if a plugin with a marker authenticates with a `{{secret:NAME}}` that its code has put together.
+    pub(super) fn check_credential_header(&self, value: &str) -> Result<(), EgressError> {
+        let is_suspect = value.contains(OPEN) && self.marker.lock().is_some();
+        let mut granted = self.gateway.policy.secrets.keys().filter(|_| is_suspect);
+        match granted.find(|name| value.contains(&literal(name)) && !self.is_data(name)) {
+            Some(name) => Err(EgressError::Denied(format!(
+                "the placeholder of secret {name:?} must come from secret() or setting()"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Checks what is left of a URL or a header beside the placeholders that will be filled in.
@@ -106,11 +131,10 @@ impl CallEgress {
         if !mentions(text, OPEN) && !OPEN_IN_BASE64.iter().any(contains) {
             return None;
         }
-        // What the message contains is just data, also if it takes several of its fields to spell it.
+        // What the message contains is just data.
         let is_forwarded = |name: &str| {
             let forms = in_base64(&literal(name));
-            self.is_data(name)
-                || self.any_message_value(|value| value.contains("{{") || forms.iter().any(|form| value.contains(form)))
+            self.is_data(name) || self.any_message_value(|value| forms.iter().any(|form| value.contains(form)))
         };
         granted.find(|name| is_in_text(&literal(name)) && !is_forwarded(name)).cloned()
     }

@@ -43,7 +43,7 @@ impl CallEgress {
             return Ok(url);
         }
         let uri = parse(written).ok_or_else(|| {
-            let error = EgressError::Denied(format!("{:?} is no URL", safe_text(written, 200)));
+            let error = EgressError::Denied(format!("{:?} is not a valid URL", safe_text(written, 200)));
             self.noted_about(error, Asked::Url(written))
         })?;
         Ok(Url { written: written.into(), uri, secrets: vec![] })
@@ -76,7 +76,7 @@ impl CallEgress {
                 Piece::Text(text) => filled.push_str(text),
                 Piece::Secret(name) => {
                     let place = Place::after(&filled).ok_or_else(|| {
-                        let why = "a secret may be the beginning of a URL, or stand in its path or query";
+                        let why = "a secret can only start a URL, or be in its path or query";
                         EgressError::Denied(why.into())
                     })?;
                     filled.push_str(self.secret_in_url(name, place)?.expose_secret());
@@ -87,7 +87,7 @@ impl CallEgress {
         // The text is not shown: it holds the secret.
         let uri = parse(&filled).ok_or_else(|| {
             let named = safe_text(written, 200);
-            EgressError::Denied(format!("{named:?} is no URL once its secrets are filled in"))
+            EgressError::Denied(format!("{named:?} is not a valid URL once its secrets are filled in"))
         })?;
         let destination = Destination::of(&uri).map_err(|why| EgressError::Denied(self.redactor.redact(&why)))?;
         secrets.iter().try_for_each(|name| self.may_carry(name, &destination))?;

@@ -42,7 +42,7 @@ impl BrokerScript {
 
     pub(crate) fn answer(&self, broker: &str, message: &Outgoing) -> Result<(), SendError> {
         self.sent.lock().push((broker.into(), message.clone()));
-        let why = format!("broker {broker:?}: as the golden message says");
+        let why = format!("broker {broker:?}: mocked by the test case");
         match self.confirms.lock().pop_front().and_then(|confirm| confirm.error) {
             None => Ok(()),
             Some(ScriptedError::Denied) => Err(SendError::Denied(why)),

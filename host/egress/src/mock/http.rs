@@ -68,7 +68,7 @@ impl Script {
             body,
         });
         let reply = self.replies.lock().pop_front();
-        let nowhere = || EgressError::Connect("the golden message has no reply left".into());
+        let nowhere = || EgressError::Connect("the test case has no mock response left".into());
         reply.ok_or_else(nowhere)?.to_response()
     }
 }
@@ -90,10 +90,10 @@ impl ScriptedReply {
     fn to_response(&self) -> Result<Response<IncomingBody>, EgressError> {
         match self.error.as_deref() {
             None => {}
-            Some("dns") => return Err(EgressError::Dns("as the golden message says".into())),
-            Some("tls") => return Err(EgressError::Tls("as the golden message says".into())),
+            Some("dns") => return Err(EgressError::Dns("mocked by the test case".into())),
+            Some("tls") => return Err(EgressError::Tls("mocked by the test case".into())),
             Some("timeout") => return Err(EgressError::FirstByteTimeout),
-            Some(_) => return Err(EgressError::Connect("as the golden message says".into())),
+            Some(_) => return Err(EgressError::Connect("mocked by the test case".into())),
         }
         let text = self.body.as_ref().map(ExactJson::text).unwrap_or_default();
         let body = Full::new(Bytes::from(text)).map_err(|never| match never {}).boxed_unsync();
@@ -102,7 +102,7 @@ impl ScriptedReply {
         for (name, value) in &self.headers {
             let name = name.parse::<HeaderName>().ok().zip(HeaderValue::from_str(value).ok());
             let Some((name, value)) = name else {
-                return Err(EgressError::Protocol("a header of the golden message's reply is not valid".into()));
+                return Err(EgressError::Protocol("a header of the test case's mock response is not valid".into()));
             };
             response.headers_mut().append(name, value);
         }

@@ -381,7 +381,7 @@ mod tests {
             ("10.0.0.7:6379", "not allowed by [sandbox] tcp"),
             ("redis.internal", "names no port"),
             ("redis://redis.internal:6379", "has a scheme"),
-            ("*.internal:6379", "no host name"),
+            ("*.internal:6379", "not a valid host name"),
         ] {
             let errors = granted(peer).unwrap_err();
             assert!(errors[0].starts_with("shop.toml:2: grants.tcp") && errors[0].contains(words), "{errors:?}");

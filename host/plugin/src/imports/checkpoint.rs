@@ -44,7 +44,7 @@ impl CallCheckpoint {
         }
         self.saves += 1;
         if self.saves > SAVES_MAX {
-            return over_limit(format!("a call saves at most {SAVES_MAX} times; answer with a retry to go on"));
+            return over_limit(format!("a call saves at most {SAVES_MAX} times; return a retry to continue"));
         }
         let Some(next) = Checkpoint::after(self.last.as_ref(), bytes) else { return Ok(()) };
         if let Some(outbox) = &self.outbox {

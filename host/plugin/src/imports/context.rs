@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use outboxd_core::Checkpoint;
 
 use super::checkpoint::CallCheckpoint;
+use super::halt::Halt;
 use crate::runtime::bindings::outboxd::plugin::context::Host;
 use crate::runtime::call_state::CallState;
 
@@ -69,6 +70,7 @@ impl Host for CallState {
 
     async fn save(&mut self, checkpoint: Vec<u8>) -> wasmtime::Result<()> {
         self.call.reject_in_batch("save a checkpoint")?;
+        self.call.egress.check_stored(&checkpoint).map_err(Halt::Denied)?;
         let has_published = !self.call.follow_ups.drafts.is_empty();
         self.call.context.checkpoint.save(checkpoint, has_published).await?;
         self.call.sent_keys().step = self.call.context.checkpoint.step();

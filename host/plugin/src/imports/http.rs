@@ -41,9 +41,7 @@ impl wit::Host for CallState {
     }
 
     fn abort(&mut self, id: u32) -> wasmtime::Result<()> {
-        if self.call.requests.abort(id) {
-            self.call.egress.note(&EgressError::Timeout);
-        }
+        self.call.requests.abort(id, &self.call.egress);
         Ok(())
     }
 }

@@ -35,6 +35,9 @@ impl Host for CallState {
     fn publish(&mut self, message: NewMessage) -> wasmtime::Result<()> {
         self.call.reject_in_batch("publish a follow-up")?;
         let Some(claim) = &self.call.claim else { wasmtime::bail!("it publishes before it has a message") };
+        for text in message.headers.iter().map(|(_, value)| value.as_bytes()).chain([&message.payload[..]]) {
+            self.call.egress.check_stored(text).map_err(Halt::Denied)?;
+        }
         Ok(self.call.follow_ups.publish(message, &claim.message)?)
     }
 }

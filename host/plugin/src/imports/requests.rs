@@ -34,6 +34,7 @@ struct Unfinished<T> {
     id: u32,
     bytes: usize,
     is_in_flight: bool,
+    has_waited: bool,
     send: BoxFuture<'static, Sent<T>>,
 }
 
@@ -67,7 +68,8 @@ impl<T> Requests<T> {
         let id = self.last_id;
         if let Some(left) = self.bytes_left.checked_sub(bytes) {
             self.bytes_left = left;
-            self.unfinished.push_back(Unfinished { id, bytes, is_in_flight: false, send });
+            let has_waited = self.unfinished.len() >= self.at_once;
+            self.unfinished.push_back(Unfinished { id, bytes, is_in_flight: false, has_waited, send });
         } else {
             egress.note(&EgressError::UploadSpent);
             self.finished.push_back((id, Err(EgressError::UploadSpent)));
@@ -75,11 +77,17 @@ impl<T> Requests<T> {
         Ok(id)
     }
 
-    /// Forgets a request. Returns whether it was in flight.
-    pub(crate) fn abort(&mut self, id: u32) -> bool {
+    /// Forgets a request, and records why it got no response.
+    pub(crate) fn abort(&mut self, id: u32, egress: &CallEgress) {
         self.finished.retain(|(finished, _)| *finished != id);
         let at = self.unfinished.iter().position(|request| request.id == id);
-        at.and_then(|at| self.remove(at)).is_some_and(|request| request.is_in_flight)
+        match at.and_then(|at| self.remove(at)) {
+            Some(Unfinished { has_waited: true, .. }) => egress.remember(&EgressError::Closed(
+                "a request was aborted after waiting for a free slot (limits.requests_at_once)".into(),
+            )),
+            Some(Unfinished { is_in_flight: true, .. }) => egress.note(&EgressError::Timeout),
+            _ => {}
+        }
     }
 
     /// Sends requests until the one with this ID, or any, has finished. Returns `None` after the timeout, or if none is left.

@@ -60,11 +60,9 @@ impl GuestCode {
     ) -> Result<GuestCode, String> {
         check_world(&component)?;
         check_resources(&component, manifest)?;
-        let code = sandbox
-            .linker(manifest.profile)
-            .instantiate_pre(&component)
-            .and_then(HostSidePre::new)
-            .map_err(|error| format!("it asks for something this host does not have: {}", error_chain(&error)))?;
+        let code = sandbox.linker(manifest.profile).instantiate_pre(&component).and_then(HostSidePre::new).map_err(
+            |error| format!("it imports something that this relay does not provide: {}", error_chain(&error)),
+        )?;
         let batch = BatchHandler::find(sandbox, &component, manifest)?;
         let settings = manifest.settings.iter().map(|(key, value)| (key.clone(), value.clone()));
         let names = manifest.grants.secrets.keys().cloned().collect();

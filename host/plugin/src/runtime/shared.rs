@@ -120,8 +120,10 @@ impl Sandbox {
             idle_instances: Arc::new(Semaphore::new(options.slots)),
             idle_built_ins: Arc::new(Semaphore::new(options.slots.min(IDLE_BUILT_INS_MAX))),
             further_batch_calls: Semaphore::new(options.slots / 2),
-            threads: GuestThreads::start(threads).map_err(|error| format!("no threads for guests: {error}"))?,
-            ticker: Ticker::start(&engine).map_err(|error| format!("no thread to interrupt guests: {error}"))?,
+            threads: GuestThreads::start(threads)
+                .map_err(|error| format!("cannot start the threads for plugins: {error}"))?,
+            ticker: Ticker::start(&engine)
+                .map_err(|error| format!("cannot start the thread that interrupts plugins: {error}"))?,
             engine,
         })
     }

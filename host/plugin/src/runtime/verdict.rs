@@ -115,7 +115,7 @@ fn classify(ended: Ended, seen: &Observations, limits: &Limits) -> Verdict {
 
 fn failed(error: &wasmtime::Error, seen: &Observations, limits: &Limits) -> Verdict {
     if seen.shortage == Some(Shortage::HostMemory) {
-        return host_fault(Reason::Overload, "the guests of all plugins together use all of their memory".into());
+        return host_fault(Reason::Overload, "the memory limit for all plugins together is reached".into());
     }
     let trap = error.downcast_ref::<Trap>();
     if trap == Some(&Trap::Interrupt) {
@@ -152,7 +152,7 @@ fn failed(error: &wasmtime::Error, seen: &Observations, limits: &Limits) -> Verd
     }
     let what = match (trap, error.downcast_ref::<I32Exit>()) {
         _ if is_exception(error, seen) => String::new(),
-        (_, Some(I32Exit(code))) => format!("called exit({code}) before answering"),
+        (_, Some(I32Exit(code))) => format!("called exit({code}) before returning"),
         _ if error.root_cause().to_string().contains("fuel allocated for hostcalls") => {
             format!("passed more than {} MiB to the relay at once (limits.upload)", limits.upload.div_ceil(1 << 20))
         }
@@ -218,12 +218,15 @@ fn plugin_fault(reason: Reason, seen: &Observations, what: String) -> Verdict {
 }
 
 fn deadline(seen: &Observations) -> Verdict {
-    let error = seen.explain(&format!("did not answer within {} (limits.deadline)", human(seen.allowed)));
+    let error = seen.explain(&format!("did not respond within {} (limits.deadline)", human(seen.allowed)));
     without_evidence(Outcome::Fault { reason: Reason::Deadline, error, blame: Blame::Message })
 }
 
 pub(crate) fn interrupted() -> Verdict {
-    host_fault(Reason::Interrupted, "the relay stopped the call: it is leaving, or lost the message's lease".into())
+    host_fault(
+        Reason::Interrupted,
+        "the relay stopped the call, because it is shutting down or lost the message's lease".into(),
+    )
 }
 
 fn host_fault(reason: Reason, error: String) -> Verdict {
@@ -334,7 +337,7 @@ mod tests {
         let (reason, error, _) = judged(Ended::Failed(I32Exit(0).into()), &Observations::default());
 
         assert_eq!(reason, Reason::Trap);
-        assert_eq!(error, "called exit(0) before answering");
+        assert_eq!(error, "called exit(0) before returning");
     }
 
     #[test]

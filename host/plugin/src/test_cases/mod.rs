@@ -5,6 +5,7 @@ pub(crate) mod effects;
 mod outcomes;
 mod sends;
 mod setup;
+mod wording;
 
 pub(crate) use effects::resumed_from;
 

@@ -3,6 +3,7 @@
 use outboxd_core::safe_text;
 use serde::Deserialize;
 
+use super::wording;
 use crate::runtime::batch::Judged;
 
 /// The expected outcome of one message.
@@ -40,7 +41,8 @@ impl ExpectedOutcome {
         if actual != self.outcome {
             return Err(format!("expected {}, got {actual}: {}", self.outcome, safe_text(error, 500)));
         }
-        if let Some(words) = self.error.as_ref().filter(|words| !error.contains(*words) && !unredacted.contains(*words))
+        if let Some(words) =
+            self.error.as_ref().filter(|words| ![error, unredacted].iter().any(|error| wording::contains(error, words)))
         {
             return Err(format!("expected {words:?} in the error text {:?}", safe_text(error, 500)));
         }

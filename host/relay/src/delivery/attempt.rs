@@ -29,7 +29,7 @@ use super::recovery::{Recovery, now};
 use super::results::{FLUSH_AT, FLUSH_AT_KEYED, FLUSH_IMMEDIATELY, Results};
 use super::retries::{HeldRetry, RetryCounts};
 
-pub const STOPPED: &str = "the relay stopped before its turn came";
+pub const STOPPED: &str = "the relay stopped before the attempt started";
 
 /// Returns random jitter for a delay. It is injected so that a simulation can derive it from its seed.
 pub type DrawJitter = Arc<dyn Fn() -> Jitter + Send + Sync>;
@@ -158,7 +158,7 @@ impl Attempts {
         }
         // The claim's response was slow, or the relay stalled while the message was queued.
         if !lease.is_trusted() {
-            let error = "its lease could not be trusted any more when its turn came".into();
+            let error = "its lease was about to expire when a slot became free".into();
             return Attempted { policy: route.policy, ..Attempted::not_called(host_fault(Reason::Overload, error)) };
         }
         let started = Instant::now();

@@ -165,7 +165,7 @@ impl Attempts {
             Some(route) if *route.plugin == *plugin && !matches!(route.admission, Admission::Parked { .. }) => {
                 return Ok(route);
             }
-            _ => (Reason::Overload, "its plugin was parked or replaced before its turn came"),
+            _ => (Reason::Overload, "its plugin was parked or replaced before the attempt started"),
         };
         Err(host_fault(reason, error.into()))
     }
@@ -178,7 +178,7 @@ impl Attempts {
             let _ = self.stopping.run_until_cancelled(sleep_until(since + QUEUE_WAIT_MAX)).await;
             let (wait_max, error) = match self.stopping.is_cancelled() {
                 true => (Duration::ZERO, STOPPED),
-                false => (QUEUE_WAIT_MAX, "the calls before it took long: it was given back before its turn came"),
+                false => (QUEUE_WAIT_MAX, "released because it waited too long for a free slot"),
             };
             if let Some(leased) = self.plugins.take_stale(&plugin, wait_max) {
                 // The message is due again immediately: another relay may have capacity, and this one will when a call

@@ -234,6 +234,6 @@ impl Database {
 async fn try_connection(url: &str) -> anyhow::Result<String> {
     let options = StoreOptions { url: url.to_owned(), ..StoreOptions::default() };
     let found =
-        timeout(Duration::from_secs(10), primary_url(&options)).await.context("the database does not answer")?;
+        timeout(Duration::from_secs(10), primary_url(&options)).await.context("the database does not respond")?;
     found.map_err(|error| anyhow!("cannot connect to the database: {error}"))
 }

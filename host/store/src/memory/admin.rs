@@ -167,7 +167,7 @@ impl OutboxAdmin for MemoryStore {
             }
             row.state = State::Dead;
             row.reason = Some(Reason::Discarded.as_str().into());
-            row.last_error = Some("discarded by a person".into());
+            row.last_error = Some("discarded by an operator".into());
             row.dead_at = Some(now);
         });
         table.update_keys(discarded.iter().copied().map(KeyUpdate::discarded));

@@ -201,7 +201,7 @@ impl Database for MySql {
     fn check_topic(&self, topic: &str) -> Result<(), StoreError> {
         match topic.len() {
             ..=1000 => Ok(()),
-            bytes => Err(StoreError::Refused(format!("the topic has {bytes} bytes; MySQL takes 1000"))),
+            bytes => Err(StoreError::Refused(format!("the topic has {bytes} bytes; MySQL allows 1000"))),
         }
     }
 

@@ -30,7 +30,7 @@ export function retry(reason: unknown, afterMs?: number): Failure {
 /** Converts an error of the contract's `http.send` to a retry. Other errors are mistakes, and are thrown again. */
 export function noResponse(error: unknown): Failure {
   if (tagOf(error) === undefined) throw error;
-  return retry(`no answer: ${(error as Error).message}`);
+  return retry(`no response: ${(error as Error).message}`);
 }
 
 /** Converts an error of the contract's `brokers.send` to a failure. Other errors are mistakes, and are thrown again. */

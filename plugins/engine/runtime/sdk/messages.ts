@@ -73,7 +73,7 @@ export function saved<T>(): T | undefined {
   try {
     return bytes ? JSON.parse(decode(bytes)) : undefined;
   } catch (error) {
-    throw retry(`the checkpoint is not what this plugin reads: ${error}`);
+    throw retry(`the checkpoint has an unexpected format: ${error}`);
   }
 }
 

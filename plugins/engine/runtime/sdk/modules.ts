@@ -1,7 +1,7 @@
 // The modules that a handler can import: the SDK, and the interfaces of the contract.
 import { host, requireMessage, requireRelay, state } from '../host.ts';
 import { outboxd } from './outboxd.ts';
-import { requireKey } from './secrets.ts';
+import { requireHashable, requireKey } from './secrets.ts';
 
 type Functions = Record<string, (...values: never[]) => unknown>;
 
@@ -22,7 +22,7 @@ export function declareModules(): void {
   declare('wasi:logging/logging@0.1.0-draft', { log: host.log });
   declare('outboxd', outboxd);
   // For the polyfills of a project's bundler.
-  declare('outboxd:engine', { digest: host.digest, requireKey });
+  declare('outboxd:engine', { digest: host.digest, requireHashable, requireKey });
 }
 
 function signing(native: Functions[string]): Functions[string] {

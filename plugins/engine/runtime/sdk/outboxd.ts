@@ -12,7 +12,7 @@ function jsonOf(message: Message): unknown {
   try {
     return JSON.parse(decode(message.payload));
   } catch (error) {
-    throw cancel(`the payload is not what this plugin reads: ${error}`);
+    throw cancel(`the payload is in an unexpected format: ${error}`);
   }
 }
 

@@ -30,3 +30,9 @@ export function requireKey(key: Uint8Array): void {
     'the key is a placeholder, not the secret: pass readSecret(name), or sign with hmacSha256 from "outboxd:plugin/secrets@1.3.0"',
   );
 }
+
+/** Some APIs take a plain hash of the key and the request as the signature. */
+export function requireHashable(data: Uint8Array): void {
+  if (host.hasMarker(data))
+    throw new TypeError("the hashed text contains a secret's placeholder, not the secret: use readSecret(name)");
+}

@@ -1,6 +1,6 @@
 // `crypto`: random values, and digests and HMAC in `subtle`.
 import { host, requireRelay } from '../host.ts';
-import { requireKey } from '../sdk/secrets.ts';
+import { requireHashable, requireKey } from '../sdk/secrets.ts';
 import type { BufferSource } from './bytes.ts';
 import { bytesOf, concat, uuidOf } from './bytes.ts';
 
@@ -35,6 +35,7 @@ const subtle = {
   ...Object.fromEntries(UNSUPPORTED.map((name) => [name, () => Promise.reject(unsupported(`${name}()`))])),
 
   async digest(algorithm: Algorithm, data: BufferSource): Promise<ArrayBuffer> {
+    requireHashable(bytesOf(data));
     return digest(hashOf(algorithm), bytesOf(data)).buffer;
   },
 
@@ -58,6 +59,7 @@ const subtle = {
   },
 
   async sign(algorithm: Algorithm, key: CryptoKey, data: BufferSource): Promise<ArrayBuffer> {
+    requireHashable(bytesOf(data));
     return hmac(algorithm, key, data).buffer;
   },
 

@@ -1,5 +1,5 @@
 // Sends the requests of `fetch` through the event loop, and follows their redirects if the caller asks for that.
-import { abortRequest, awaitRequest, now } from '../event_loop.ts';
+import { abortRequest, awaitRequest, now, startTimer } from '../event_loop.ts';
 import type { Exchanged, Pairs } from '../host.ts';
 import { host, requireMessage, state } from '../host.ts';
 import { noResponse, retry, tagOf } from '../sdk/failures.ts';
@@ -10,11 +10,11 @@ import { deadlines } from './abort.ts';
 
 export const REDIRECTS = [301, 302, 303, 307, 308];
 const REDIRECTS_MAX = 20;
-/** Any other header may be a credential or a signature. */
-const FOR_ANY_ORIGIN = ['accept', 'accept-language', 'content-type', 'idempotency-key', 'range', 'user-agent'];
 const OF_THE_BODY = ['content-encoding', 'content-language', 'content-location', 'content-type'];
-/** The host's timeout ends this much before the signal's timer, whose clock is coarse. */
-const HEAD_START_MS = 2;
+/** Any other header may be a credential or a signature. */
+const FOR_ANY_ORIGIN = ['accept', 'accept-language', 'idempotency-key', 'range', 'user-agent', ...OF_THE_BODY];
+/** After a signal's timeout, the host's own gets this long to return a status that has arrived without its body. */
+const GRACE_MS = 25;
 
 export interface Followed extends Outgoing {
   headers: Pairs;
@@ -27,20 +27,19 @@ export function send(outgoing: Outgoing, signal: AbortSignal | undefined): Promi
   const timeoutMs = deadline && Math.ceil(deadline.dueMs - now());
   if (deadline && (timeoutMs as number) <= 0) deadline.expire();
   if (signal?.aborted) throw signal.reason;
-  const id = start(outgoing, timeoutMs && Math.max(timeoutMs - HEAD_START_MS, 1));
+  const id = start(outgoing, timeoutMs);
 
   return new Promise((resolve, reject) => {
-    const onAbort =
-      signal &&
-      ((): void => {
-        abortRequest(id);
-        reject(withCause(signal.reason));
-      });
-    if (onAbort) signal.addEventListener('abort', onAbort);
+    const abort = (): void => {
+      abortRequest(id);
+      reject(withCause(signal?.reason));
+    };
+    const onAbort = (): void => (isDue(deadline) ? void startTimer(abort, GRACE_MS, 'background') : abort());
+    signal?.addEventListener('abort', onAbort);
     awaitRequest(id, (result) => {
-      if (onAbort) signal.removeEventListener('abort', onAbort);
+      signal?.removeEventListener('abort', onAbort);
       if (Array.isArray(result)) return resolve(result);
-      if (deadline && tagOf(result) === 'timeout' && deadline.dueMs - now() <= 2 * HEAD_START_MS) {
+      if (deadline && tagOf(result) === 'timeout' && isDue(deadline)) {
         deadline.expire();
         return reject(withCause(signal.reason));
       }
@@ -48,6 +47,11 @@ export function send(outgoing: Outgoing, signal: AbortSignal | undefined): Promi
       reject(new TypeError(`fetch failed: ${cause.message}`, { cause }));
     });
   });
+}
+
+/** The clock counts in milliseconds. */
+function isDue(deadline: { dueMs: number } | undefined): boolean {
+  return deadline !== undefined && deadline.dueMs - now() <= 1;
 }
 
 function withCause(reason: unknown): unknown {

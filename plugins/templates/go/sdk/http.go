@@ -30,7 +30,7 @@ func Get(url string, headers ...Header) (Answer, error) {
 func Post(url string, value any, headers ...Header) (Answer, error) {
 	body, err := json.Marshal(value)
 	if err != nil {
-		return Answer{}, Cancel("the body is no JSON: %v", err)
+		return Answer{}, Cancel("the body is not valid JSON: %v", err)
 	}
 	return Request("POST", url, withDefault(headers, "content-type", "application/json"), body)
 }
@@ -116,15 +116,15 @@ func noAnswer(err http.HttpError) string {
 	case http.HttpError_Denied:
 		return "denied: " + err.Denied()
 	case http.HttpError_Dns:
-		return "no answer: the host's name could not be resolved"
+		return "no response: the host's name could not be resolved"
 	case http.HttpError_Connect:
-		return "no answer: connection refused or unreachable"
+		return "no response: connection refused or unreachable"
 	case http.HttpError_Tls:
-		return "no answer: the TLS handshake failed"
+		return "no response: the TLS handshake failed"
 	case http.HttpError_Timeout:
-		return "no answer in time"
+		return "the request timed out"
 	case http.HttpError_TooLarge:
-		return "the answer was too large"
+		return "the response was too large"
 	}
-	return "no usable answer: " + err.Protocol()
+	return "invalid response: " + err.Protocol()
 }

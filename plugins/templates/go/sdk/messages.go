@@ -37,7 +37,7 @@ func SendToBroker(broker, destination string, body any, options SendOptions) err
 	if body != nil {
 		bytes, err := bytesOf(body)
 		if err != nil {
-			return Cancel("the body is no JSON: %v", err)
+			return Cancel("the body is not valid JSON: %v", err)
 		}
 		message.Body = wit.Some(bytes)
 	}
@@ -75,7 +75,7 @@ func Publish(topic string, payload any, options PublishOptions) error {
 	requireInHand("published a message")
 	bytes, err := bytesOf(payload)
 	if err != nil {
-		return Cancel("the payload is no JSON: %v", err)
+		return Cancel("the payload is not valid JSON: %v", err)
 	}
 	// The headers may be forwarded from a binary message.
 	headers := slices.DeleteFunc(pairs(options.Headers), func(header wit.Tuple2[string, string]) bool {
@@ -99,7 +99,7 @@ func Save(value any) error {
 	requireInHand("saved a checkpoint")
 	checkpoint, err := json.Marshal(value)
 	if err != nil {
-		return Cancel("the checkpoint is no JSON: %v", err)
+		return Cancel("the checkpoint is not valid JSON: %v", err)
 	}
 	context.Save(checkpoint)
 	return nil
@@ -113,7 +113,7 @@ func Saved(value any) (found bool, err error) {
 	}
 	receive(checkpoint.Some())
 	if err := json.Unmarshal(checkpoint.Some(), value); err != nil {
-		return true, Retry(0, "the checkpoint is not what this plugin reads: %v", err)
+		return true, Retry(0, "the checkpoint has an unexpected format: %v", err)
 	}
 	return true, nil
 }

@@ -66,10 +66,10 @@ func Handle[T any](deliver func(T, Message) error) {
 		var payload T
 		// Go reads null as any struct, with nothing in it.
 		if bytes.Equal(bytes.TrimSpace(message.Payload), []byte("null")) && reflect.TypeFor[T]().Kind() == reflect.Struct {
-			return Cancel("the payload is not what this plugin reads: it is null")
+			return Cancel("the payload is in an unexpected format: it is null")
 		}
 		if err := json.Unmarshal(message.Payload, &payload); err != nil {
-			return Cancel("the payload is not what this plugin reads: %v", err)
+			return Cancel("the payload is in an unexpected format: %v", err)
 		}
 		return deliver(payload, message)
 	})

@@ -74,11 +74,11 @@ class Unreadable(Answer):
 
 
 def json_of(message: Message) -> Any:
-    """The payload. If it is no JSON the message is cancelled."""
+    """The payload. If it is not valid JSON the message is cancelled."""
     try:
         return json.loads(message.payload)
     except ValueError as error:
-        raise cancel(f"the payload is not what this plugin reads: {error}") from None
+        raise cancel(f"the payload is in an unexpected format: {error}") from None
 
 
 def setting(name: str) -> str:

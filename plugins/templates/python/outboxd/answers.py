@@ -43,7 +43,7 @@ def no_answer(error: Err[Any]) -> Failure:
     """The retry for a request that brought no answer, from the error of the contract's `send`."""
     kind = type(error.value).__name__.removeprefix("HttpError_").lower()
     detail = getattr(error.value, "value", None)
-    return retry(f"no answer: {kind}" + (f": {detail}" if detail else ""))
+    return retry(f"no response: {kind}" + (f": {detail}" if detail else ""))
 
 
 def not_sent(error: brokers.SendError) -> Failure:
@@ -84,5 +84,5 @@ def of_the_contract(error: Err[Any]) -> Failure | None:
 
 def text_of(reason: object) -> str:
     text = f"{type(reason).__name__}: {reason}" if isinstance(reason, Exception) else str(reason)
-    # A lone surrogate, as JSON may hold, is no text for the host.
+    # A lone surrogate, as JSON may hold, is not text for the host.
     return text[:REASON_LENGTH_MAX].encode("utf-8", "replace").decode()

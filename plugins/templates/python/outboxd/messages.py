@@ -100,7 +100,7 @@ def saved() -> Any:
     try:
         return None if checkpoint is None else json.loads(checkpoint)
     except ValueError as error:
-        raise retry(f"the checkpoint is not what this plugin reads: {error}") from None
+        raise retry(f"the checkpoint has an unexpected format: {error}") from None
 
 
 def bytes_of(value: object) -> bytes:

@@ -20,7 +20,7 @@ requests = 0
 # The hashes of the step's requests whose order depends on how fast their targets were.
 unordered: list[str] = []
 in_flight: dict[int, asyncio.Future[http.Response]] = {}
-# A response has arrived while other requests were still in flight.
+# The code that runs now has raced a request: it follows a response while others are in flight, or a timer.
 is_overlapping = False
 
 
@@ -119,7 +119,10 @@ def next_key(method: str, url: str, body: bytes) -> str:
         unordered.clear()
     if is_overlapping or unordered:
         line = f"{method} {url.replace(placeholders.marker or '', '')}\n"
-        unordered.append(hashlib.sha1(line.encode() + body).hexdigest()[:16])
+        if body.startswith(b"--"):
+            # A multipart body starts with its boundary, which is random.
+            body = body.replace(body.partition(b"\r\n")[0], b"")
+        unordered.append(hashlib.blake2s(line.encode() + body).hexdigest()[:16])
         return f"{key}-{unordered[-1]}-{unordered.count(unordered[-1])}"
     requests += 1
     return key if requests == 1 else f"{key}-{requests}"

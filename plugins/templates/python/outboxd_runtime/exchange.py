@@ -1,6 +1,7 @@
 """Stands in for an HTTP connection: it takes the bytes of a request, sends it through the host, and returns the response's."""
 
 import asyncio
+import contextlib
 import http.client
 import io
 from typing import Any, NoReturn
@@ -14,12 +15,13 @@ from outboxd.answers import no_answer
 
 NO_PROXY = "a plugin cannot use a proxy or a Unix socket, because the relay makes its connections"
 # Any other header may be a credential or a signature.
-FOR_ANY_ORIGIN = {"accept", "accept-language", "content-type", "idempotency-key", "range", "user-agent"}
+FOR_ANY_ORIGIN = {"accept", "accept-language", "content-encoding", "content-type", "idempotency-key", "range", "user-agent"}
 
 Headers = list[tuple[str, str]]
+Origin = tuple[str, str | None, int]
 
-# The URLs that responses in this call have redirected to, if they have another origin.
-foreign_redirects: set[str] = set()
+# The origins that responses in this call have redirected to from another one, once for each redirect that is yet to be followed.
+foreign_redirects: list[Origin] = []
 
 
 class Timeout(TimeoutError, ConnectionError):
@@ -28,17 +30,17 @@ class Timeout(TimeoutError, ConnectionError):
 
 def send(method: str, url: str, headers: Headers, body: bytes, timeout: object) -> host.Response:
     """Sends a request, and fails as a socket would."""
+    headers, is_foreign = outgoing(url, headers, body)
     try:
-        return received(method, url, sender.send(method, url, outgoing(url, headers, body), body, seconds_of(timeout)))
+        return received(method, url, is_foreign, sender.send(method, url, headers, body, seconds_of(timeout)))
     except Err as error:
         fail(error)
 
 
 async def send_async(method: str, url: str, headers: Headers, body: bytes, timeout: object) -> host.Response:
+    headers, is_foreign = outgoing(url, headers, body)
     try:
-        return received(
-            method, url, await sender.send_async(method, url, outgoing(url, headers, body), body, seconds_of(timeout))
-        )
+        return received(method, url, is_foreign, await sender.send_async(method, url, headers, body, seconds_of(timeout)))
     except sender.Unsent as unsent:
         fail(unsent.error)
 
@@ -48,24 +50,32 @@ def seconds_of(timeout: object) -> float | None:
     return timeout if isinstance(timeout, int | float) else None
 
 
-def outgoing(url: str, headers: Headers, body: bytes) -> Headers:
-    """Libraries follow a redirect to another origin with all headers but `authorization`."""
-    if url in foreign_redirects:
-        foreign_redirects.remove(url)
-        if body and signing.has_secrets:
-            raise ConnectionError("a body that may contain a secret is not redirected to another origin")
-        return [
-            (name, value) for name, value in headers if name.lower() in FOR_ANY_ORIGIN and not placeholders.is_in(value.encode())
-        ]
-    # The host gets the body in one piece.
-    return [(name, value) for name, value in headers if name.lower() not in ("expect", "transfer-encoding")]
+def origin(url: str) -> Origin:
+    parts = urlsplit(url)
+    return parts.scheme, parts.hostname, parts.port or (443 if parts.scheme == "https" else 80)
 
 
-def received(method: str, url: str, response: host.Response) -> host.Response:
+def outgoing(url: str, headers: Headers, body: bytes) -> tuple[Headers, bool]:
+    """Returns the headers to send, and whether the request follows a redirect from another origin.
+
+    Libraries follow one with all headers but `authorization`.
+    """
+    if not foreign_redirects or origin(url) not in foreign_redirects:
+        # The host gets the body in one piece.
+        return [(name, value) for name, value in headers if name.lower() not in ("expect", "transfer-encoding")], False
+    foreign_redirects.remove(origin(url))
+    if body and signing.has_secrets:
+        raise ConnectionError("a body that may contain a secret is not redirected to another origin")
+    harmless = (header for header in headers if header[0].lower() in FOR_ANY_ORIGIN)
+    return [(name, value) for name, value in harmless if not placeholders.is_in(value.encode())], True
+
+
+def received(method: str, url: str, is_foreign: bool, response: host.Response) -> host.Response:
     if response.status in (301, 302, 303, 307, 308):
-        target = urlsplit(urljoin(url, dict(response.headers).get("location", "")))
-        if target[:2] != urlsplit(url)[:2]:
-            foreign_redirects.add(target._replace(path=target.path or "/", fragment="").geturl())
+        with contextlib.suppress(ValueError):
+            target = origin(urljoin(url, dict(response.headers).get("location", "")))
+            if is_foreign or target != origin(url):
+                foreign_redirects.append(target)
     response.headers = [(name, value) for name, value in response.headers if name not in ("transfer-encoding", "connection")]
     # A response to HEAD has the length of a body that it does not contain.
     if method != "HEAD":

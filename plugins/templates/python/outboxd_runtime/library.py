@@ -1,10 +1,12 @@
 """Corrects the functions of the standard library that are missing, or that would silently differ from CPython on Linux."""
 
 import calendar
+import functools
 import hashlib
 import hmac
 import re
 import time
+from collections.abc import Callable
 from typing import Any
 
 from outboxd import placeholders
@@ -64,6 +66,18 @@ def digest(key: Any, msg: Any, digest: Any) -> bytes:
     return system_digest(key, msg, digest)
 
 
+def checked(create: Callable[..., Any]) -> Callable[..., Any]:
+    """Some APIs take a plain hash of the key and the request as the signature."""
+
+    @functools.wraps(create)
+    def create_checked(*arguments: Any, **named: Any) -> Any:
+        if placeholders.marker and any(placeholders.is_in(each) for each in (*arguments, *named.values()) if type(each) is bytes):
+            raise TypeError("the hashed text contains a secret's placeholder, not the secret: use read_secret(name)")
+        return create(*arguments, **named)
+
+    return create_checked
+
+
 def pbkdf2_hmac(hash_name: str, password: bytes, salt: bytes, iterations: int, dklen: int | None = None) -> bytes:
     """RFC 8018, 5.2. CPython has it only with OpenSSL."""
     keyed = hmac.new(bytes(password), digestmod=hash_name)
@@ -87,3 +101,5 @@ def install() -> None:
     hmac.HMAC.__init__ = new_hmac
     hmac.digest = digest
     hashlib.pbkdf2_hmac = pbkdf2_hmac
+    for name in "new", "md5", "sha1", "sha256", "sha384", "sha512":
+        setattr(hashlib, name, checked(getattr(hashlib, name)))

@@ -23,7 +23,7 @@ impl Guest for Verbs {
     fn handle(message: Message) -> Result<(), Failure> {
         let order = match serde_json::from_slice(&message.payload) {
             Ok(order) => Order(order),
-            Err(error) => return Err(Failure::Cancel(format!("payload is no JSON: {error}"))),
+            Err(error) => return Err(Failure::Cancel(format!("payload is not valid JSON: {error}"))),
         };
         match order.verb() {
             "succeed" => Ok(()),

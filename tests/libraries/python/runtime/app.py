@@ -122,6 +122,17 @@ def a_redirect_to_another_origin_has_no_credentials() -> None:
         assert "x-key" not in seen and "signature" not in seen, seen
 
 
+def fail_inside_asyncio_run() -> None:
+    async def fail() -> None:
+        int("task")
+
+    async def forget() -> None:
+        asyncio.create_task(fail())
+        await asyncio.sleep(0)
+
+    asyncio.run(forget())
+
+
 def every_client_times_out() -> None:
     for get, timeout, _ in CLIENTS:
         with raises(timeout):

@@ -134,7 +134,7 @@ impl Producer {
                 let cause = cause.map_or_else(|| advice.into(), |last| format!("last connection error: {last}"));
                 return Failure::TimedOut(
                     partition,
-                    SendError::Unknown(format!("no acknowledgement in time; {cause}")),
+                    SendError::Unknown(format!("the acknowledgement timed out; {cause}")),
                 );
             }
             _ => SendError::Unknown(why),

@@ -42,7 +42,7 @@ pub(super) fn judge(subject: &str, reply: &[u8]) -> Result<(), SendError> {
             "stream {stream:?} knows the ID but has not stored the message; if it rejected an earlier attempt, it accepts \
              the message again after its duplicate_window"
         ))),
-        _ => Err(SendError::Unknown(format!("a subscriber of {subject:?} answered, and not a stream"))),
+        _ => Err(SendError::Unknown(format!("a subscriber of {subject:?} responded instead of a stream"))),
     }
 }
 
@@ -58,7 +58,7 @@ pub(super) fn explain_silence(subject: &str, names: &[u8]) -> SendError {
 }
 
 pub(super) fn no_stream(subject: &str) -> SendError {
-    SendError::Denied(format!("no stream takes subject {subject:?}; add it to a stream of JetStream"))
+    SendError::Denied(format!("no stream accepts subject {subject:?}; add it to a stream of JetStream"))
 }
 
 #[cfg(test)]

@@ -109,4 +109,4 @@ def refusal(names: Sequence[str]) -> Invalid:
         if name in _NOT_A_CONNECTION:
             return Invalid(f"{names[0]} is {_NOT_A_CONNECTION[name]}")
     known = sorted({name.partition(".")[0] for name in (*_DRIVERS, *_ASYNC_DRIVERS)}, key=str.lower)
-    return Invalid(f"{names[0]} is no connection or session of {', '.join(known)}")
+    return Invalid(f"{names[0]} is not a connection or session of {', '.join(known)}")

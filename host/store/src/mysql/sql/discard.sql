@@ -13,7 +13,7 @@ update {table} force index (primary)
 set state = 'dead',
     lease_id = null,
     reason = 'discarded',
-    last_error = 'discarded by a person',
+    last_error = 'discarded by an operator',
     dead_at = utc_timestamp(6)
 where id in (?1)
     and state <> 'delivered'

@@ -3,7 +3,7 @@
 update {table} as m
 set state = case when {is_waiting_replay} then 'delivered' else 'dead' end,
     reason = case when {is_waiting_replay} then null else 'discarded' end,
-    last_error = case when {is_waiting_replay} then null else 'discarded by a person' end,
+    last_error = case when {is_waiting_replay} then null else 'discarded by an operator' end,
     dead_at = case when {is_waiting_replay} then null else {now} end,
     delivered_at = case when {is_waiting_replay} then history ->> '$[#-1].at_ms' else delivered_at end,
     attempts = case when {is_waiting_replay} then history ->> '$[#-1].attempt' else attempts end,

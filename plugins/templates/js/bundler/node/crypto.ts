@@ -1,6 +1,6 @@
 // node:crypto: hashes, HMAC, key derivation and random values. Ciphers and public keys are not available.
 import { Buffer } from 'node:buffer';
-import { digest, requireKey } from 'outboxd:engine';
+import { digest, requireHashable, requireKey } from 'outboxd:engine';
 import { hkdf } from '@noble/hashes/hkdf.js';
 import { hmac } from '@noble/hashes/hmac.js';
 import { md5, sha1 } from '@noble/hashes/legacy.js';
@@ -57,24 +57,32 @@ function hmacState(hash: CHash, key: Uint8Array): State {
 }
 
 class Hash {
-  #state: State;
+  #state: State | undefined;
 
   constructor(state: State) {
     this.#state = state;
   }
 
   update(data: Data, encoding?: BufferEncoding): this {
-    this.#state.update(bytesOf(data, encoding));
+    const bytes = bytesOf(data, encoding);
+    requireHashable(bytes);
+    this.#unfinished().update(bytes);
     return this;
   }
 
   digest(encoding?: BufferEncoding | 'buffer'): Buffer | string {
-    const digest = bytesOf(this.#state.digest());
+    const digest = bytesOf(this.#unfinished().digest());
+    this.#state = undefined;
     return encoding && encoding !== 'buffer' ? digest.toString(encoding) : digest;
   }
 
   copy(): Hash {
-    return new Hash(this.#state.clone());
+    return new Hash(this.#unfinished().clone());
+  }
+
+  #unfinished(): State {
+    if (!this.#state) throw new Error('Digest already called');
+    return this.#state;
   }
 }
 

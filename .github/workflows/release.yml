@@ -1,5 +1,5 @@
 # A tag such as v0.2.0 builds and tests every platform, and then drafts a GitHub release with the packages.
-# Nothing goes to a registry: see docs/guides/releasing.md.
+# Nothing goes to a registry: see RELEASING.md.
 name: release
 
 on:

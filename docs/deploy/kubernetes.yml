@@ -36,7 +36,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: outboxd
-          image: outboxd:0.2.0
+          image: outboxd:0.3.0
           ports:
             - { name: admin, containerPort: 8787 }
           env:

@@ -37,11 +37,12 @@ fn each_page_shows_handlers_that_work() {
         (GO, "go", "plugin", "go"),
         (C, "c", "handler", "c"),
     ] {
-        let mut tested = vec![
-            format!("plugins/templates/{language}/{template}.{ending}"),
-            format!("tests/languages/guides/invoice.{ending}"),
-            format!("tests/languages/guides/payment.{ending}"),
-        ];
+        let mut tested = vec![format!("plugins/templates/{language}/{template}.{ending}")];
+        // The other pages link to this file.
+        if [JS, PYTHON].contains(&page) {
+            tested.push(format!("tests/languages/guides/invoice.{ending}"));
+        }
+        tested.push(format!("tests/languages/guides/payment.{ending}"));
         if ![GO, C].contains(&page) {
             tested.push(format!("tests/languages/guides/rows.{ending}"));
         }

@@ -26,5 +26,6 @@ mod poison;
 mod postgres;
 mod promptness;
 mod scarcity;
+mod soak;
 mod sqlite;
 mod upgrade;

@@ -30,7 +30,7 @@ def give_up(*_):
 
 
 def order(cursor):
-    """A message and the row it tells about."""
+    """A message and the row that it describes."""
     cursor.execute("select outbox_publish(%s, %s::json)::text", (topic, '{"article":"lamp","price":42.50}'))
     message = cursor.fetchone()[0]
     cursor.execute("insert into orders (message) values (%s)", (message,))

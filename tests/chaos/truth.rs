@@ -101,8 +101,11 @@ pub async fn ticks(url: &str) -> Result<(i64, i64), sqlx::Error> {
 }
 
 pub async fn schema_version(url: &str) -> i64 {
-    const VERSION: &str = "select cast(max(version) as bigint) from outbox_versions";
-    ask!(url, sqlx::query_scalar::<_, i64>(VERSION)).expect("a version")[0]
+    let version = match url.starts_with("mysql") {
+        true => "select cast(max(version) as signed) from outbox_versions",
+        false => "select cast(max(version) as bigint) from outbox_versions",
+    };
+    ask!(url, sqlx::query_scalar::<_, i64>(version)).expect("a version")[0]
 }
 
 /// The state of one message, or "away" while the database is down.

@@ -1,4 +1,4 @@
-//! An upgrade under fire, and the way back: released relays and today's share a database, and are killed all the while.
+//! An upgrade under load, and its rollback: released relays and today's share a database, and are killed all the while.
 //! All run the released plugin.
 
 use std::path::Path;
@@ -54,6 +54,21 @@ fn nothing_is_lost_on_postgres_from_schema_5() {
 #[test]
 fn nothing_is_lost_on_sqlite_from_schema_5() {
     from_release("released-5", 5, "upgrade from schema 5 on sqlite", || None);
+}
+
+#[test]
+fn nothing_is_lost_on_postgres_from_schema_7() {
+    from_release("released-7", 7, "upgrade from schema 7 on postgres", || Some(Server::postgres()));
+}
+
+#[test]
+fn nothing_is_lost_on_mysql_from_schema_7() {
+    from_release("released-7", 7, "upgrade from schema 7 on mysql", || Some(Server::mysql()));
+}
+
+#[test]
+fn nothing_is_lost_on_sqlite_from_schema_7() {
+    from_release("released-7", 7, "upgrade from schema 7 on sqlite", || None);
 }
 
 fn from_release(release: &str, schema: i64, name: &'static str, server: fn() -> Option<Server>) {

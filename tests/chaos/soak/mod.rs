@@ -1,0 +1,111 @@
+//! Two relays with the settings of `outboxd init` deliver a steady load through ordinary trouble: bad payloads, an open
+//! snapshot, a target's outage, a bad deploy and a killed relay. `OUTBOXD_SOAK_MINUTES` sets the duration, 30 by default.
+
+mod judge;
+mod project;
+mod resources;
+
+use std::ops::Range;
+use std::thread::{scope, sleep};
+use std::time::{Duration, Instant};
+
+use outboxd_test_support::sql::{Session, number};
+use outboxd_test_support::stage::{PATIENCE, RelayProcess};
+use outboxd_test_support::wait_for;
+
+use self::judge::{Faults, Stream};
+use self::project::{BROKEN_HANDLER, HANDLER, Project, TICK};
+use self::resources::Samples;
+use crate::round::alone;
+
+/// Each stream gets one message in this time, which makes 50 per second in all.
+const PUBLISH_EVERY: Duration = Duration::from_millis(80);
+
+#[test]
+#[ignore = "30 minutes: tests/long soak"]
+fn healthy_messages_arrive_once_and_on_time_and_resources_stay_flat() {
+    let _alone = alone();
+    let minutes = std::env::var("OUTBOXD_SOAK_MINUTES").map_or(30, |text| text.parse().expect("whole minutes"));
+    let mut project = Project::new();
+    let (survivor, victim) = (project.start_relay(), project.start_relay());
+    let database = project.stage.database.clone();
+    let run = Instant::now()..Instant::now() + Duration::from_secs(60 * minutes);
+
+    let (published, samples, (faults, _replacement)) = scope(|scope| {
+        let published = scope.spawn(|| publish(&database, &run));
+        let samples = scope.spawn(|| Samples::take(survivor.pid(), &database, run.end));
+        let faults = cause_trouble(&mut project, victim, &run);
+        (published.join().expect("the producer ends"), samples.join().expect("the sampler ends"), faults)
+    });
+    let waiting = "select count(*) from outbox where state <> 'delivered' and payload::jsonb ->> 'bad' = 'false'";
+    wait_for(PATIENCE, || number(&database, waiting) == 0);
+
+    let received = [project.steady.received(), project.unsteady.received()].concat();
+    let mut problems = samples.problems();
+    for stream in Stream::ALL {
+        let verdict = judge::judge(stream, &published, &received, &faults);
+        println!("{stream:?}: {verdict}");
+        problems.extend(verdict.problems);
+    }
+    problems.extend(judge::judge_ticks(&received, (run.end - run.start).as_secs() / TICK.as_secs()));
+    println!("{samples}");
+    assert!(problems.is_empty(), "{} problems: {:#?}", problems.len(), &problems[..problems.len().min(20)]);
+
+    let kept = "select count(*) from outbox where state <> 'delivered' and payload::jsonb ->> 'bad' = 'true'";
+    let bad = (0..published.len()).filter(|number| judge::is_bad(*number)).count() * Stream::ALL.len();
+    assert_eq!(number(&database, kept), bad as i64, "every bad message waits or is a dead letter");
+}
+
+/// Publishes a message of each stream per transaction, and returns when each transaction began.
+fn publish(database: &str, run: &Range<Instant>) -> Vec<Instant> {
+    let mut session = Session::open(database).expect("a connection");
+    let mut published = Vec::new();
+    while Instant::now() < run.end {
+        let number = published.len();
+        let payload = format!(r#"{{"number": {number}, "bad": {}}}"#, judge::is_bad(number));
+        let headers = format!(r#"{{"tenant": "tenant-{}"}}"#, number % project::TENANTS);
+        let calls = Stream::ALL
+            .map(|stream| format!("outbox_publish('{}', '{payload}', headers => '{headers}')", stream.topic()));
+        published.push(Instant::now());
+        for statement in ["begin", &format!("select {}", calls.join(", ")), "commit"] {
+            session.execute(statement).expect("published");
+        }
+        sleep_until(run.start + PUBLISH_EVERY * (number as u32 + 1));
+    }
+    published
+}
+
+/// Returns when the faults happened, and the relay that replaces `victim`.
+fn cause_trouble(project: &mut Project, victim: RelayProcess, run: &Range<Instant>) -> (Faults, RelayProcess) {
+    let at_percent = |percent: u32| {
+        sleep_until(run.start + (run.end - run.start) * percent / 100);
+        Instant::now()
+    };
+
+    at_percent(10);
+    let mut report = Session::open(&project.stage.database).expect("a connection");
+    report.execute("begin isolation level repeatable read; select count(*) from outbox").expect("a snapshot");
+
+    let stopped = at_percent(20);
+    project.unsteady.stop();
+    let outage = stopped..at_percent(30);
+    project.unsteady.restart();
+
+    let deployed = at_percent(40);
+    project.deploy(BROKEN_HANDLER);
+    let bad_deploy = deployed..at_percent(45);
+    project.deploy(HANDLER);
+
+    let kill = at_percent(55);
+    victim.kill();
+    at_percent(60);
+    let replacement = project.start_relay();
+
+    at_percent(75);
+    report.execute("commit").expect("the snapshot ends");
+    (Faults { outage, bad_deploy, kill }, replacement)
+}
+
+fn sleep_until(time: Instant) {
+    sleep(time.saturating_duration_since(Instant::now()));
+}

@@ -166,3 +166,17 @@ begin
     return message_id;
 end
 $outboxd_body$;
+
+-- Runs at the commit, and fails it if the publish was the transaction's only statement.
+create or replace function {alone}() returns trigger
+language plpgsql
+as $outboxd_body$
+begin
+    if current_setting('outboxd.published_first_at', true) = statement_timestamp()::text then
+        raise exception 'publishing needs a transaction'
+            using errcode = 'no_active_sql_transaction',
+                hint = 'begin a transaction, write your rows, publish, commit; within one statement or one batch, publish after the write';
+    end if;
+    return null;
+end
+$outboxd_body$;

@@ -91,7 +91,7 @@ fn assert_as_expected(driver: &str, tried: &Tried) {
         Some(error) => {
             assert_eq!(case.expect, "refused", "{driver}: {tried:?}");
             assert!(
-                error.contains("outside the transaction") && error.contains("begin a transaction"),
+                error.contains("needs a transaction") && error.contains("begin a transaction"),
                 "{driver}: {error}"
             );
         }

@@ -34,7 +34,7 @@ begin
     -- A savepoint outlives its statement only within a transaction.
     declare exit handler for 1305
         signal sqlstate '25000' set message_text =
-            'a message was published outside the transaction that it tells about: begin, write your rows, publish, commit';
+            'publishing needs a transaction: begin, write your rows, publish, commit';
     savepoint outboxd_publish;
     release savepoint outboxd_publish;
     if length(new_payload) > coalesce(@outboxd_payload_max, 1048576) then

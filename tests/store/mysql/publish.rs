@@ -13,7 +13,7 @@ async fn the_procedure_publishes_only_within_a_transaction() {
 
     let alone = store.execute(&call).await.unwrap_err().to_string();
     store.execute(&format!("begin; {call}; rollback")).await.unwrap();
-    assert!(alone.contains("outside the transaction"), "{alone}");
+    assert!(alone.contains("needs a transaction"), "{alone}");
     assert_eq!(store.claim(9).await, []);
 
     let within = format!("insert into sales values (1); begin; {call}; commit; set autocommit = 0; {call}; commit");

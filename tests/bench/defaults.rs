@@ -1,49 +1,18 @@
 //! What users get with the default settings: delivered messages are kept, and every call of a user's plugin has a fresh instance.
 
-use std::path::{Path, PathBuf};
-
 use outboxd_store::OnDelivered;
-use outboxd_test_support::tools;
 
-use crate::calls::{cli, handlers, project, run};
 use crate::drain::{Drained, drain, each};
 use crate::peers;
 use crate::plugins::Component;
 use crate::report::Report;
+use crate::senders::{Sender, senders};
 use crate::stage::{Outbox, PAYLOAD, Stage};
 use crate::target::{KEY, Target};
 use crate::webhook;
 
 const PEER: &str = "graphile-worker";
 const CPU: &str = "µs of a core";
-
-/// A plugin that sends a signed webhook.
-struct Sender {
-    name: &'static str,
-    /// `None` for `builtin:webhook`.
-    file: Option<PathBuf>,
-    /// Additional manifest keys.
-    manifest: &'static str,
-    /// It gets this many times fewer messages, so that a slow one doesn't take minutes.
-    fewer: u64,
-    goal: Option<&'static str>,
-}
-
-fn senders(folder: &Path) -> Vec<Sender> {
-    let (source, built) = (handlers().join("webhook.js"), folder.join("webhook.wasm"));
-    run(cli(folder).args(["plugin", "build"]).arg(&source).arg("-o").arg(&built));
-    let sender = |name, file, fewer, goal| Sender { name, file, manifest: "", fewer, goal };
-    let mut senders = vec![
-        sender("builtin:webhook", None, 1, None),
-        sender("JavaScript project", Some(built), 2, Some("at least 2")),
-        sender("JavaScript source file", Some(source), 2, Some("at least 2")),
-    ];
-    let tool = tools::tool("componentize-py");
-    let file = Some(project(folder, "python", "webhook.py", "app.py", &tool.join("bin")));
-    senders.push(sender("Python", file.clone(), 10, Some("at least 0.35")));
-    senders.push(Sender { manifest: "instances.reuse = 1000", ..sender("Python with reuse", file, 2, None) });
-    senders
-}
 
 /// Measures signed webhooks from each kind of handler, and a handler without I/O, in interleaved rounds.
 pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: usize, with_peer: bool) {

@@ -10,6 +10,7 @@ mod backlog;
 #[cfg(all(feature = "kafka", feature = "rabbitmq", feature = "nats", feature = "redis"))]
 mod brokers;
 mod calls;
+mod counts;
 mod cpu;
 mod defaults;
 mod drain;
@@ -29,6 +30,7 @@ mod publish;
 mod raw;
 mod report;
 mod scripts;
+mod senders;
 mod stage;
 mod sustained;
 mod target;
@@ -206,6 +208,14 @@ async fn measure(args: &Args) -> Report {
     }
     if wanted("memory") {
         memory::measure(&stage, &mut report, args.messages).await;
+    }
+    if wanted("burst") {
+        memory::burst(&stage, &mut report, 4 * args.seconds, Duration::from_secs(15 * args.seconds)).await;
+    }
+    // It needs valgrind and an optimised build.
+    if args.only.iter().any(|only| only == "counts") {
+        let excesses = counts::measure(&stage, &mut report).await;
+        assert!(excesses.is_empty(), "{}", excesses.join("\n"));
     }
     report
 }

@@ -2,14 +2,16 @@
 
 use std::path::Path;
 use std::process::Stdio;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use outboxd_store::OnDelivered;
 
 use crate::calls::cli;
 use crate::plugins;
 use crate::report::Report;
+use crate::senders::{Project, senders};
 use crate::stage::Stage;
+use crate::target::Target;
 
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -24,6 +26,40 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64) {
         let tenfold = peak_mib(stage, folder.path(), flags, 10 * messages).await;
         report.add_with_target(format!("{name}: resident memory, 64 slots"), usual, "MiB", "at most 120");
         report.add(format!("{name}: resident memory at ten times the backlog"), tenfold / usual, "x");
+    }
+}
+
+/// Measures a relay with automatic concurrency whose target takes 200 ms: in a burst of `seconds`, and after the idle
+/// instances have expired. The relays rest side by side.
+pub async fn burst(stage: &Stage, report: &mut Report, seconds: u64, rest: Duration) {
+    let (folder, mut resting) = (tempfile::tempdir().expect("a temporary folder"), Vec::new());
+    for sender in senders(folder.path()) {
+        let (target, outbox) = (Target::start(), stage.postgres(OnDelivered::Keep).await);
+        let project = Project::new(&sender, &format!("{}?takes=200", target.url), "relay.concurrency = 'auto'", "");
+        let mut relay = project.relay(&[], &outbox.url).spawn().expect("outboxd starts");
+        outbox.fill(1, 1).await;
+        while target.received() == 0 {
+            assert!(relay.try_wait().expect("a process of ours").is_none(), "the relay has exited");
+            tokio::time::sleep(PAUSE).await;
+        }
+        let resident = || resident_mib(relay.id()).expect("the relay runs");
+        report.add(format!("burst, {}: before", sender.name), resident(), "MiB");
+
+        outbox.fill(5_000 * seconds, 1).await;
+        let (end, mut peak) = (Instant::now() + Duration::from_secs(seconds), 0.0);
+        while Instant::now() < end {
+            peak = resident().max(peak);
+            tokio::time::sleep(PAUSE).await;
+        }
+        outbox.sql("delete from outbox where state = 'pending'").await;
+        report.add(format!("burst, {}", sender.name), target.received() as f64 / seconds as f64, "messages/s");
+        report.add(format!("burst, {}: peak", sender.name), peak, "MiB");
+        resting.push((sender.name, relay, project));
+    }
+    tokio::time::sleep(rest).await;
+    for (name, mut relay, _project) in resting {
+        report.add(format!("burst, {name}: after"), resident_mib(relay.id()).expect("the relay runs"), "MiB");
+        relay.kill().and_then(|()| relay.wait()).expect("the relay ends");
     }
 }
 

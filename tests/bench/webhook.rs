@@ -124,18 +124,8 @@ impl Plugin {
     /// Loads `file`, or else `builtin:webhook`, with the keys `more` in its manifest.
     pub async fn load(target: &Target, file: Option<&Path>, more: &str) -> Plugin {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let component = if file.is_none() { "component = \"builtin:webhook\"" } else { "" };
-        if let Some(file) = file {
-            let copy = folder.path().join("webhook").with_extension(file.extension().expect("an extension"));
-            std::fs::copy(file, copy).expect("the handler is copied");
-        }
-        let manifest = format!(
-            "{component}\ntopics = [\"*\"]\n{more}\n[grants]\nhosts = [\"http://127.0.0.1:*\"]\n\
-         private_networks = [\"127.0.0.0/8\"]\nsecrets.KEY = []\n[settings]\nurl = {:?}\nsecret = \"KEY\"\n",
-            target.url
-        );
-        std::fs::write(folder.path().join("webhook.toml"), manifest).expect("the manifest is written");
-        let secrets = [("KEY".into(), format!("whsec_{}", BASE64_STANDARD.encode(KEY)))].into_iter().collect();
+        install(folder.path(), &target.url, file, more);
+        let secrets = [("KEY".into(), secret())].into_iter().collect();
         let options = PluginOptions {
             dir: folder.path().into(),
             default_concurrency: CONCURRENCY,
@@ -158,6 +148,25 @@ impl Plugin {
     pub async fn drain(&self, outbox: &Outbox, target: &Target, messages: u64) -> Drained {
         sent(target, messages, drain(outbox, self.host.handlers(), messages, 1)).await
     }
+}
+
+/// Writes `file`, or else `builtin:webhook`, into a plugins folder, with the keys `more` in its manifest.
+pub fn install(folder: &Path, url: &str, file: Option<&Path>, more: &str) {
+    let component = if file.is_none() { "component = \"builtin:webhook\"" } else { "" };
+    if let Some(file) = file {
+        let copy = folder.join("webhook").with_extension(file.extension().expect("an extension"));
+        std::fs::copy(file, copy).expect("the handler is copied");
+    }
+    let manifest = format!(
+        "{component}\ntopics = [\"*\"]\n{more}\n[grants]\nhosts = [\"http://127.0.0.1:*\"]\n\
+         private_networks = [\"127.0.0.0/8\"]\nsecrets.KEY = []\n[settings]\nurl = {url:?}\nsecret = \"KEY\"\n"
+    );
+    std::fs::write(folder.join("webhook.toml"), manifest).expect("the manifest is written");
+}
+
+/// The value of the secret `KEY`.
+pub fn secret() -> String {
+    format!("whsec_{}", BASE64_STANDARD.encode(KEY))
 }
 
 /// Takes the target's CPU time out of that of this process.

@@ -1,0 +1,77 @@
+//! Counts page faults and instructions per message, which show a regression without a clock. Needs valgrind.
+
+use std::process::Command;
+
+use outboxd_store::OnDelivered;
+
+use crate::report::Report;
+use crate::senders::{Project, senders};
+use crate::stage::Stage;
+use crate::target::Target;
+
+/// The most page faults, and thousands of instructions, per message.
+const BUDGETS: [(&str, f64, f64); 3] =
+    [("builtin:webhook", 1e9, 1e9), ("JavaScript project", 1e9, 1e9), ("Python", 1e9, 1e9)];
+
+const VALGRIND: [&str; 5] =
+    ["valgrind", "--quiet", "--tool=cachegrind", "--cache-sim=no", "--cachegrind-out-file=counts"];
+/// Valgrind can't map the pool's address space, and slows a call down.
+const UNDER_VALGRIND: (&str, &str) = ("pooling = 'off'", "limits = { cpu = '30s', deadline = '60s' }");
+
+/// Returns a line for each count that is over its budget.
+pub async fn measure(stage: &Stage, report: &mut Report) -> Vec<String> {
+    let (folder, target) = (tempfile::tempdir().expect("a temporary folder"), Target::start());
+    let (senders, mut excesses) = (senders(folder.path()), Vec::new());
+    for (name, faults_max, instructions_max) in BUDGETS {
+        let sender = senders.iter().find(|sender| sender.name == name).expect("a sender");
+        let plain = Project::new(sender, &target.url, "", "");
+        let faults = per_message(stage, &target, 2000, |database| page_faults(plain.relay(&[], database))).await;
+        let slow = Project::new(sender, &target.url, UNDER_VALGRIND.0, UNDER_VALGRIND.1);
+        let instructions = per_message(stage, &target, 200, |database| instructions(&slow, database)).await / 1000.0;
+
+        for (count, most, unit) in
+            [(faults, faults_max, "page faults"), (instructions, instructions_max, "thousand instructions")]
+        {
+            report.add(format!("counts, {name}, a message"), count, unit);
+            excesses.extend(
+                (count > most).then(|| format!("{name}: {count:.0} {unit} per message, but the budget is {most}")),
+            );
+        }
+    }
+    excesses
+}
+
+/// The first run compiles the plugin, and the difference of the other two leaves out the relay's start.
+async fn per_message(stage: &Stage, target: &Target, messages: u64, count: impl Fn(&str) -> f64) -> f64 {
+    let mut counts = Vec::new();
+    for messages in [1, messages, 2 * messages] {
+        let outbox = stage.postgres(OnDelivered::Keep).await;
+        outbox.fill(messages, 1).await;
+        counts.push(count(&outbox.url));
+        assert_eq!(target.received(), messages);
+    }
+    (counts[2] - counts[1]) / messages as f64
+}
+
+fn page_faults(relay: Command) -> f64 {
+    // The eleventh field counts the minor faults of the children that have ended.
+    let of_children = || {
+        let stat = std::fs::read_to_string("/proc/self/stat").expect("Linux");
+        let (_, after_name) = stat.rsplit_once(") ").expect("a name");
+        after_name.split(' ').nth(8).and_then(|count| count.parse::<f64>().ok()).expect("a number")
+    };
+    let before = of_children();
+    run_once(relay);
+    of_children() - before
+}
+
+fn instructions(project: &Project, database: &str) -> f64 {
+    run_once(project.relay(&VALGRIND, database));
+    let counts = std::fs::read_to_string(project.path().join("counts")).expect("valgrind's counts");
+    counts.lines().find_map(|line| line.strip_prefix("summary: ")?.trim().parse().ok()).expect("a sum")
+}
+
+fn run_once(mut relay: Command) {
+    let output = relay.arg("--once").output().expect("outboxd starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}

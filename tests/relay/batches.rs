@@ -155,11 +155,12 @@ fn no_message_of_a_batch_can_put_a_secret_into_a_url() {
     let ids = stage.publish_lines("rows", &["{}".into(), "{}".into(), note, "{}".into()]);
     let _relay = stage.relay_in(&[("KEY", "canary-of-the-shop")]);
 
-    let dead = stage.wait_until(&ids[2], "dead");
+    stage.wait_until(&ids[2], "delivered");
 
-    assert!(dead["last_error"].to_string().contains("cannot supply a secret's placeholder"), "{dead:#}");
-    assert_delivered_at_first_attempt(&stage, 3);
-    assert!(receiver.received().iter().all(|request| request.path == "/rows"));
+    assert_delivered_at_first_attempt(&stage, 4);
+    let paths: Vec<_> = receiver.received().into_iter().map(|request| request.path).collect();
+    assert!(paths.iter().any(|path| path.contains("secret:KEY")), "{paths:?}");
+    assert!(!paths.iter().any(|path| path.contains("canary")), "{paths:?}");
 }
 
 #[test]

@@ -250,15 +250,15 @@ fn a_connection_is_told_as_a_request_is() {
 }
 
 #[test]
-fn a_request_that_brings_no_answer_is_told_too() {
+fn a_request_without_a_response_is_listed_too() {
     let stage = Stage::sqlite();
     stage.install_verbs("deadline = \"2s\"");
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port that nobody answers at");
     let url = format!("http://{}/", silent.local_addr().expect("its address"));
 
     for (payload, outcome, answer) in [
-        (json!({ "do": "echo-http", "url": url, "ms": 50 }), "cancel", "no answer"),
-        (json!({ "do": "http", "url": url }), "retry", "no answer"),
+        (json!({ "do": "echo-http", "url": url, "ms": 50 }), "cancel", "the request timed out"),
+        (json!({ "do": "http", "url": url }), "retry", "the request timed out"),
         (json!({ "do": "http", "url": "https://elsewhere.example/" }), "retry", "denied: "),
     ] {
         let finished = invoke(&stage, &payload, &["--json"]);

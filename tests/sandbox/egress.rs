@@ -299,7 +299,7 @@ async fn a_handshake_without_end_fails_at_the_plugins_timeout() {
 
     let handled = call(&plugin, "{}").await;
 
-    assert!(error(&handled.outcome).starts_with("3 [TLS failed: no handshake"), "{handled:?}");
+    assert!(error(&handled.outcome).starts_with("3 [TLS failed: the handshake timed out"), "{handled:?}");
 }
 
 #[tokio::test]

@@ -80,7 +80,7 @@ fn corpus() -> Vec<(&'static [u8], Lies, &'static str)> {
         (b"nothing-exported", Bytes(wat::parse_str("(component)").unwrap()), "exports nothing"),
         (b"no-handler", text(include_str!("../guests/wat/exports-no-handler.wat")), "no outboxd:plugin/handler"),
         (b"later-contract", text(include_str!("../guests/wat/speaks-a-later-contract.wat")), "this relay supports"),
-        (b"unknown-import", text(include_str!("../guests/wat/imports-what-nobody-has.wat")), "does not have"),
+        (b"unknown-import", text(include_str!("../guests/wat/imports-what-nobody-has.wat")), "does not provide"),
         (b"spins-in-start", text(include_str!("../guests/wat/spins-in-start.wat")), "cannot be started"),
         (b"too-much-memory", text(include_str!("../guests/wat/starts-with-too-much-memory.wat")), "limits.memory"),
         (

@@ -117,7 +117,7 @@ fn a_role_on_postgres_works_on_version_4_and_its_changes_are_kept_after_the_migr
 
     let redriven = as_role(&["redrive", "--all"]);
 
-    assert_says(&redriven.stderr, "1 changed; the change is made, but not kept");
+    assert_says(&redriven.stderr, "1 changed; the change was made, but is missing from the audit log");
     assert_eq!(redriven.ok(), "1 dead letter will be retried\n");
     stage.outboxd(&["migrate"]).ok();
     as_role(&["run", "--once"]).ok();

@@ -8,6 +8,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::call_state::{CallInput, CallSetup};
 use super::instance::Instance;
+use super::reuse::Reuse;
 use super::shared::Sandbox;
 
 /// An instance that was idle for longer is dropped.
@@ -17,24 +18,6 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 const AGE_MAX: Duration = Duration::from_secs(600);
 /// A built-in plugin's instance that a large message has grown beyond this is not kept.
 const BUILT_IN_BYTES_MAX: usize = 2 << 20;
-
-/// How many messages an instance serves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reuse {
-    /// `instances.reuse`. The guest may remember earlier messages.
-    AsAsked(u32),
-    /// The default of a built-in plugin that keeps nothing between calls.
-    Stateless,
-}
-
-impl Reuse {
-    pub(crate) fn messages(self) -> u32 {
-        match self {
-            Reuse::AsAsked(messages) => messages,
-            Reuse::Stateless => 1000,
-        }
-    }
-}
 
 /// Instances of one version between two messages.
 #[derive(Default)]

@@ -53,7 +53,7 @@ def read(payload: bytes) -> dict:
     if not isinstance(mail, dict):
         raise cancel("the payload is not a JSON object")
     if unknown := sorted(mail.keys() - FIELDS):
-        raise cancel(f"the payload has {unknown[0]!r}, which is no part of a mail; known: {', '.join(sorted(FIELDS))}")
+        raise cancel(f"the payload has {unknown[0]!r}, which is not a field of an email; known: {', '.join(sorted(FIELDS))}")
     to = mail.get("to")
     addresses = to if isinstance(to, list) else [to]
     if not addresses or not all(isinstance(address, str) and "@" in parseaddr(address)[1] for address in addresses):

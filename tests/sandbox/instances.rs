@@ -55,6 +55,44 @@ async fn with_reuse_an_instance_serves_as_many_messages_as_the_manifest_says() {
 }
 
 #[tokio::test]
+async fn idle_instances_make_room_when_the_pool_is_nearly_full() {
+    let dir = tempfile::tempdir().unwrap();
+    let sleeps = include_str!("../guests/wat/sleeps-for-ever.wat");
+    for (name, text, manifest) in
+        [("counts", COUNTS, "instances.reuse = 100"), ("sleeps", sleeps, "limits.deadline = '1s'")]
+    {
+        std::fs::write(dir.path().join(format!("{name}.wasm")), build(text)).unwrap();
+        std::fs::write(dir.path().join(format!("{name}.toml")), manifest).unwrap();
+    }
+    let host = outboxd::plugin::PluginHost::start(outboxd::plugin::PluginOptions {
+        dir: dir.path().into(),
+        cache_dir: Some(cache().into()),
+        sandbox: SandboxOptions { slots: 1, ..options() },
+        ..Default::default()
+    })
+    .unwrap();
+    host.scan_once().await;
+    let handle = |topic: &str| {
+        let handler = host.handlers().route(topic).unwrap().handler;
+        tokio::spawn(async move { handler.handle(&crate::harness::claim("{}"), Default::default()).await.outcome })
+    };
+    handle("counts").await.unwrap();
+    assert_eq!(handle("counts").await.unwrap(), cancelled("2"));
+
+    // A relay with one slot would never start so many.
+    let mut sleeping = Vec::new();
+    for _ in 0..8 {
+        sleeping.push(handle("sleeps"));
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    for call in sleeping {
+        call.await.unwrap();
+    }
+
+    assert_eq!(handle("counts").await.unwrap(), cancelled("1"));
+}
+
+#[tokio::test]
 async fn an_instance_that_failed_or_was_refused_something_serves_no_more() {
     let fails = format!(
         "{}\n(func $unused)",

@@ -372,18 +372,30 @@ fn changed_secret_files_are_used_without_a_signal() {
 fn a_placeholder_in_a_basic_header_or_a_form_names_the_fix_unless_the_message_contains_it() {
     let (target, stage) = (Receiver::start(), stage(""));
     configure(&stage, "[secrets]\nKEY = $");
-    verbs(&stage, &format!("[grants.secrets]\nKEY = [{:?}]", target.url("")));
+    let (url, grant) = (target.url("/"), format!("[grants.secrets]\nKEY = [{:?}]", target.url("")));
+    verbs(&stage, &grant);
+    let login = "import { secret, setting } from 'outboxd';
+        export const handle = ({ topic }) => fetch(setting('url'), topic === 'form'
+          ? { method: 'POST', body: new URLSearchParams({ a: secret('KEY') }) }
+          : { headers: { authorization: `Basic ${btoa(`AC1:${secret('KEY')}`)}` } });";
+    write(
+        &stage,
+        "plugins/login.toml",
+        format!("topics = ['form', 'basic']\nsettings.url = {url:?}\n{LOOPBACK}{grant}"),
+    );
+    write(&stage, "plugins/login.js", login);
     let _relay = stage.relay();
-    let (url, form) = (target.url("/"), json!({ "content-type": "application/x-www-form-urlencoded; charset=utf-8" }));
-    let basic = json!({ "authorization": format!("Basic {}", STANDARD.encode("AC1:{{secret:KEY}}")) });
 
+    for (topic, fix) in [("basic", "define a `basic` credential"), ("form", "define an `oauth2` credential")] {
+        let id = stage.publish(topic, "{}");
+        assert!(wait_for(PATIENCE, || stage.show(&id)["last_error"].to_string().contains(fix)), "{}", stage.show(&id));
+    }
+    let form = json!({ "content-type": "application/x-www-form-urlencoded; charset=utf-8" });
+    let basic = json!({ "authorization": format!("Basic {}", STANDARD.encode("AC1:{{secret:KEY}}")) });
     let in_header = request(&stage, json!({ "url": url, "headers": basic }));
     let in_form = request(&stage, json!({ "url": url, "headers": form, "body": "a=%7B%7Bsecret%3AKEY%7D%7D" }));
-    let as_data = request(&stage, json!({ "url": url, "headers": form, "body": "a={{secret:KEY}}" }));
 
-    assert!(in_header.to_string().contains("define a `basic` credential"), "{in_header}");
-    assert!(in_form.to_string().contains("define an `oauth2` credential"), "{in_form}");
-    assert_eq!((&as_data["status"], target.count()), (&json!(200), 1));
+    assert_eq!((&in_header["status"], &in_form["status"], target.count()), (&json!(200), &json!(200), 2));
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn a_destination_needs_the_manifests_grant_and_the_operators() {
     let _relay = stage.relay();
 
     stage.wait_for_retry(&stage.publish("orders-b", "{}"), &["add it to events in [grants.brokers] of events.toml"]);
-    stage.wait_for_retry(&stage.publish("orders.c", "{}"), &["beyond brokers.events.destinations"]);
+    stage.wait_for_retry(&stage.publish("orders.c", "{}"), &["not allowed by brokers.events.destinations"]);
     stage.deliver("orders.a");
 
     assert_eq!(["orders.a", "orders-b", "orders.c"].map(|stream| peer.read(stream).len()), [1, 0, 0]);

@@ -54,7 +54,7 @@ def _dumps(payload: object, default: Default | None) -> str:
 
 
 def _no_number(constant: str) -> NoReturn:
-    raise ValueError(f"{constant} is no number")
+    raise ValueError(f"{constant} is not a valid JSON number")
 
 
 def _is_object_or_array(text: str) -> bool:

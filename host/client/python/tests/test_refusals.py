@@ -203,7 +203,7 @@ for _ in range(100_000):
             {"payload": b"{"},
             "the payload is not JSON: Expecting property name enclosed in double quotes",
         ),
-        ({"payload": b"NaN"}, "the payload is not JSON: NaN is no number"),
+        ({"payload": b"NaN"}, "the payload is not JSON: NaN is not a valid JSON number"),
         (
             {"payload": b"\xff"},
             "the payload is not JSON: 'utf-8' codec can't decode byte 0xff in position 0: invalid start byte; "

@@ -6,11 +6,13 @@
 use std::borrow::Cow;
 
 use wasm_encoder::{ComponentSectionId, DataCountSection, DataSection, Module, RawSection};
-use wasmparser::{BinaryReader, Operator, Parser, Payload, Result};
+use wasmparser::types::TypesRef;
+use wasmparser::{BinaryReader, DataKind, Operator, Parser, Payload, Result};
 
 /// Fewer cost nothing measurable.
 const EMPTY_SEGMENTS_MIN: usize = 100;
 const HEADER_BYTES: usize = 8;
+const PAGE_BYTES: u64 = 64 << 10;
 
 /// Returns the component as it is if it is malformed, so that the compiler reports that.
 pub(super) fn without_empty_segments(component: &[u8]) -> Cow<'_, [u8]> {
@@ -44,9 +46,13 @@ fn rewritten_module(module: &[u8]) -> Result<Option<Vec<u8>>> {
         return Ok(None);
     };
     let (count, mut kept) = (segments.count(), DataSection::new());
+    if (count as usize) < EMPTY_SEGMENTS_MIN {
+        return Ok(None);
+    }
+    let types = wasmparser::validate(module)?;
     for segment in segments {
         let segment = segment?;
-        if !segment.data.is_empty() {
+        if !segment.data.is_empty() || may_trap(&segment.kind, types.as_ref()) {
             kept.raw(&module[segment.range]);
         }
     }
@@ -63,6 +69,18 @@ fn rewritten_module(module: &[u8]) -> Result<Option<Vec<u8>>> {
         };
     }
     Ok(Some(output.finish()))
+}
+
+/// Even an empty segment fails the instantiation if it starts beyond its memory.
+fn may_trap(segment: &DataKind<'_>, types: TypesRef<'_>) -> bool {
+    let DataKind::Active { memory_index, offset_expr } = segment else { return false };
+    let mut operators = offset_expr.get_operators_reader();
+    match (operators.read(), operators.read()) {
+        (Ok(Operator::I32Const { value }), Ok(Operator::End)) => {
+            u64::from(value.cast_unsigned()) > types.memory_at(*memory_index).initial * PAGE_BYTES
+        }
+        _ => true,
+    }
 }
 
 fn names_a_segment(payloads: &[Payload<'_>]) -> Result<bool> {
@@ -96,5 +114,15 @@ mod tests {
         assert_eq!(without_empty_segments(&component(100, "")), component(0, ""));
         assert_eq!(without_empty_segments(&naming), naming);
         assert_eq!(without_empty_segments(&naming[..50]), &naming[..50]);
+    }
+
+    #[test]
+    fn segments_that_fail_the_instantiation_or_the_validation_stay() {
+        for segment in [r#"(data (i32.const 65537) "")"#, r#"(data (memory 7) (i32.const 0) "")"#] {
+            let text = format!("(component (core module (memory 1) {}))", segment.repeat(100));
+            let component = wat::parse_str(text).unwrap();
+
+            assert_eq!(without_empty_segments(&component), component);
+        }
     }
 }

@@ -16,6 +16,11 @@ pub const POOLED_CALLS_MAX: usize = 1900;
 /// that a manifest asks for.
 pub(crate) const IDLE_BUILT_INS_MAX: usize = 64;
 
+/// The most instances for which the address space has room.
+const INSTANCES_MAX: usize = 2064;
+/// Room for the instances that check a new version, and those that are being dropped.
+const SPARE_INSTANCES: usize = 16;
+
 /// The most memory that all unused slots together may keep, so that their next instances need no page faults.
 const RESIDENT_BYTES_MAX: usize = 2 << 30;
 /// Beyond this many unused slots, a plugin takes over another's instead of a new one.
@@ -33,7 +38,6 @@ pub enum Pooling {
 
 /// Builds the engine for all guests of this process. `slots` is the maximum number of concurrent calls.
 pub(crate) fn guest_engine(pooling: Pooling, slots: usize) -> wasmtime::Result<Engine> {
-    let slots = u32::try_from(slots.clamp(1, 1000)).unwrap_or(1000);
     let build = |pool: Option<&PoolingAllocationConfig>| {
         let mut config = strict_config();
         if let Some(pool) = pool {
@@ -59,11 +63,21 @@ pub(crate) fn guest_engine(pooling: Pooling, slots: usize) -> wasmtime::Result<E
     Ok(engine)
 }
 
-fn pool(slots: u32) -> PoolingAllocationConfig {
-    let mut pool = PoolingAllocationConfig::default();
-    // Double the slots, so that validation instances and calls that are being dropped cannot exhaust the pool.
+/// Returns the pool's size: room for the calls, half as many partial batches, and both kinds of idle instances.
+fn instances(calls: usize) -> u32 {
+    let calls = calls.clamp(1, INSTANCES_MAX);
+    (2 * calls + calls / 2 + calls.min(IDLE_BUILT_INS_MAX) + SPARE_INSTANCES).min(INSTANCES_MAX) as u32
+}
+
+/// Returns whether idle instances have to make room. Only the largest pools can't hold them beside all calls.
+pub(crate) fn is_nearly_full(engine: &Engine, calls: usize) -> bool {
+    let room = u64::from(instances(calls)) - SPARE_INSTANCES as u64;
+    engine.pooling_allocator_metrics().is_some_and(|pool| pool.component_instances() >= room)
+}
+
+fn pool(calls: usize) -> PoolingAllocationConfig {
+    let (mut pool, slots) = (PoolingAllocationConfig::default(), instances(calls));
     let resident_bytes = resident_bytes(slots, PoolingAllocationConfig::is_pagemap_scan_available());
-    let slots = slots.saturating_mul(2) + slots.min(IDLE_BUILT_INS_MAX as u32);
     pool.total_component_instances(slots)
         .total_core_instances(slots.saturating_mul(CORE_INSTANCES_MAX))
         .total_memories(slots.saturating_mul(MEMORIES_MAX))
@@ -100,5 +114,12 @@ mod tests {
     #[test]
     fn the_largest_relay_has_room_for_the_largest_guest_in_each_slot() {
         guest_engine(Pooling::On, POOLED_CALLS_MAX).unwrap();
+    }
+
+    #[test]
+    fn unused_slots_keep_a_bounded_amount_of_memory() {
+        for slots in (1..=10_000).map(instances) {
+            assert!(slots as usize * resident_bytes(slots, true) <= RESIDENT_BYTES_MAX, "{slots}");
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
 
 use super::call_state::{CallInput, CallSetup};
 use super::instance::Instance;
@@ -64,19 +64,19 @@ impl IdleInstances {
         let mut state = self.0.lock();
         state.instances.push(IdleInstance { instance, since: Instant::now(), _permit: permit });
         if !std::mem::replace(&mut state.has_timer, true) {
-            sandbox.threads().spawn(expire(Arc::downgrade(&self.0)));
+            sandbox.threads().spawn(expire(Arc::downgrade(&self.0), sandbox.pool_pressure.clone()));
         }
     }
 }
 
-/// Drops the instances that have been idle for too long, until none is left.
-async fn expire(state: Weak<Mutex<State>>) {
+/// Drops the instances that have been idle for too long, or all if calls need their room, until none is left.
+async fn expire(state: Weak<Mutex<State>>, pool_pressure: Arc<Notify>) {
     loop {
-        tokio::time::sleep(EXPIRY_INTERVAL).await;
+        let needs_room = tokio::time::timeout(EXPIRY_INTERVAL, pool_pressure.notified()).await.is_ok();
         let Some(state) = state.upgrade() else { return };
         let (expired, is_empty) = {
             let mut state = state.lock();
-            let count = state.instances.partition_point(|idle| idle.since.elapsed() >= IDLE_MAX);
+            let count = state.instances.partition_point(|idle| needs_room || idle.since.elapsed() >= IDLE_MAX);
             let expired: Vec<IdleInstance> = state.instances.drain(..count).collect();
             state.has_timer = !state.instances.is_empty();
             (expired, !state.has_timer)

@@ -10,6 +10,7 @@ use wasmtime::component::Instance as Started;
 
 use super::bindings::{HostSide, HostSidePre};
 use super::call_state::{CallInput, CallSetup, CallState, HANDLES_MAX};
+use super::engine::is_nearly_full;
 use super::shared::Sandbox;
 
 /// A store and, once it is started, the instance in it.
@@ -29,6 +30,9 @@ pub(crate) struct Instance {
 impl Instance {
     /// A fresh store for one call. No code of the guest runs before [`Instance::start`].
     pub(crate) fn new(sandbox: &Sandbox, setup: &CallSetup, gateway: Arc<Gateway>, input: CallInput) -> Self {
+        if is_nearly_full(&sandbox.engine, sandbox.slots) {
+            sandbox.pool_pressure.notify_waiters();
+        }
         let state = CallState::new(setup, gateway, sandbox.memory.clone(), input);
         let mut store = Store::new(&sandbox.engine, state);
         store.limiter(|state| &mut state.limiter);

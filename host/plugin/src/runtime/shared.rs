@@ -8,7 +8,7 @@ use outboxd_egress::{
     Connector, Credentials, Gateway, Lookups, Pools, Proxies, Resolve, SystemResolver, TlsRoots, client_config,
 };
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use wasmtime::Engine;
 use wasmtime::component::Linker;
 
@@ -89,6 +89,8 @@ pub(crate) struct Sandbox {
     pub(crate) idle_instances: Arc<Semaphore>,
     /// The same for built-in plugins whose manifests don't ask for reuse.
     pub(crate) idle_built_ins: Arc<Semaphore>,
+    /// Tells all plugins to drop their idle instances.
+    pub(crate) pool_pressure: Arc<Notify>,
     /// Permits for batch calls beyond each plugin's first. The relay counts a full batch as one slot, but its messages
     /// may go out in several partial ones, which must not exhaust the pool of instances.
     pub(crate) further_batch_calls: Semaphore,
@@ -119,6 +121,7 @@ impl Sandbox {
             proxies: options.proxies,
             idle_instances: Arc::new(Semaphore::new(options.slots)),
             idle_built_ins: Arc::new(Semaphore::new(options.slots.min(IDLE_BUILT_INS_MAX))),
+            pool_pressure: Arc::default(),
             further_batch_calls: Semaphore::new(options.slots / 2),
             threads: GuestThreads::start(threads)
                 .map_err(|error| format!("cannot start the threads for plugins: {error}"))?,

@@ -1,4 +1,4 @@
-//! Counts page faults and instructions per message, which show a regression without a clock. Needs valgrind.
+//! Counts page faults and instructions per message, which show a regression without a clock. Needs valgrind and strace.
 
 use std::process::Command;
 
@@ -9,14 +9,16 @@ use crate::senders::{Project, senders};
 use crate::stage::Stage;
 use crate::target::Target;
 
-/// The most page faults, and thousands of instructions, per message.
+/// The most page faults, and thousands of instructions, per message. Linux before 6.7 can't report which pages an instance has
+/// written, and causes more faults.
 const BUDGETS: [(&str, f64, f64); 3] =
-    [("builtin:webhook", 1e9, 1e9), ("JavaScript project", 1e9, 1e9), ("Python", 1e9, 1e9)];
+    [("builtin:webhook", 2.0, 320.0), ("JavaScript project", 5.0, 1000.0), ("Python", 20.0, 9200.0)];
 
-const VALGRIND: [&str; 5] =
-    ["valgrind", "--quiet", "--tool=cachegrind", "--cache-sim=no", "--cachegrind-out-file=counts"];
+/// Under valgrind, `prctl` returns the address of a vDSO that isn't mapped, and rustix would read it. So strace makes it fail.
+const VALGRIND: &str = "strace -f -o /dev/null --seccomp-bpf -e trace=prctl -e inject=prctl:error=EINVAL \
+    valgrind --quiet --tool=cachegrind --cache-sim=no --cachegrind-out-file=counts";
 /// Valgrind can't map the pool's address space, and slows a call down.
-const UNDER_VALGRIND: (&str, &str) = ("pooling = 'off'", "limits = { cpu = '30s', deadline = '60s' }");
+const UNDER_VALGRIND: (&str, &str) = ("pooling = 'off'", "limits = { cpu = '10s', deadline = '60s' }");
 
 /// Returns a line for each count that is over its budget.
 pub async fn measure(stage: &Stage, report: &mut Report) -> Vec<String> {
@@ -25,9 +27,9 @@ pub async fn measure(stage: &Stage, report: &mut Report) -> Vec<String> {
     for (name, faults_max, instructions_max) in BUDGETS {
         let sender = senders.iter().find(|sender| sender.name == name).expect("a sender");
         let plain = Project::new(sender, &target.url, "", "");
-        let faults = per_message(stage, &target, 2000, |database| page_faults(plain.relay(&[], database))).await;
+        let faults = per_message(stage, &target, &plain, 2000, page_faults).await;
         let slow = Project::new(sender, &target.url, UNDER_VALGRIND.0, UNDER_VALGRIND.1);
-        let instructions = per_message(stage, &target, 200, |database| instructions(&slow, database)).await / 1000.0;
+        let instructions = per_message(stage, &target, &slow, 200, instructions).await / 1000.0;
 
         for (count, most, unit) in
             [(faults, faults_max, "page faults"), (instructions, instructions_max, "thousand instructions")]
@@ -42,18 +44,25 @@ pub async fn measure(stage: &Stage, report: &mut Report) -> Vec<String> {
 }
 
 /// The first run compiles the plugin, and the difference of the other two leaves out the relay's start.
-async fn per_message(stage: &Stage, target: &Target, messages: u64, count: impl Fn(&str) -> f64) -> f64 {
-    let mut counts = Vec::new();
-    for messages in [1, messages, 2 * messages] {
+async fn per_message(
+    stage: &Stage,
+    target: &Target,
+    project: &Project,
+    messages: u64,
+    count: fn(&Project, &str) -> f64,
+) -> f64 {
+    let run = async |messages: u64, count: fn(&Project, &str) -> f64| {
         let outbox = stage.postgres(OnDelivered::Keep).await;
         outbox.fill(messages, 1).await;
-        counts.push(count(&outbox.url));
+        let counted = count(project, &outbox.url);
         assert_eq!(target.received(), messages);
-    }
-    (counts[2] - counts[1]) / messages as f64
+        counted
+    };
+    run(1, page_faults).await;
+    (run(2 * messages, count).await - run(messages, count).await) / messages as f64
 }
 
-fn page_faults(relay: Command) -> f64 {
+fn page_faults(project: &Project, database: &str) -> f64 {
     // The eleventh field counts the minor faults of the children that have ended.
     let of_children = || {
         let stat = std::fs::read_to_string("/proc/self/stat").expect("Linux");
@@ -61,12 +70,12 @@ fn page_faults(relay: Command) -> f64 {
         after_name.split(' ').nth(8).and_then(|count| count.parse::<f64>().ok()).expect("a number")
     };
     let before = of_children();
-    run_once(relay);
+    run_once(project.relay("", database));
     of_children() - before
 }
 
 fn instructions(project: &Project, database: &str) -> f64 {
-    run_once(project.relay(&VALGRIND, database));
+    run_once(project.relay(VALGRIND, database));
     let counts = std::fs::read_to_string(project.path().join("counts")).expect("valgrind's counts");
     counts.lines().find_map(|line| line.strip_prefix("summary: ")?.trim().parse().ok()).expect("a sum")
 }

@@ -212,7 +212,7 @@ async fn measure(args: &Args) -> Report {
     if wanted("burst") {
         memory::burst(&stage, &mut report, 4 * args.seconds, Duration::from_secs(15 * args.seconds)).await;
     }
-    // It needs valgrind and an optimised build.
+    // It needs valgrind, strace and an optimised build.
     if args.only.iter().any(|only| only == "counts") {
         let excesses = counts::measure(&stage, &mut report).await;
         assert!(excesses.is_empty(), "{}", excesses.join("\n"));

@@ -36,20 +36,20 @@ pub async fn burst(stage: &Stage, report: &mut Report, seconds: u64, rest: Durat
     for sender in senders(folder.path()) {
         let (target, outbox) = (Target::start(), stage.postgres(OnDelivered::Keep).await);
         let project = Project::new(&sender, &format!("{}?takes=200", target.url), "relay.concurrency = 'auto'", "");
-        let mut relay = project.relay(&[], &outbox.url).spawn().expect("outboxd starts");
+        let mut relay = project.relay("", &outbox.url).spawn().expect("outboxd starts");
         outbox.fill(1, 1).await;
         while target.received() == 0 {
             assert!(relay.try_wait().expect("a process of ours").is_none(), "the relay has exited");
             tokio::time::sleep(PAUSE).await;
         }
-        let resident = || resident_mib(relay.id()).expect("the relay runs");
+        let resident = || proportional_mib(relay.id());
         report.add(format!("burst, {}: before", sender.name), resident(), "MiB");
 
         outbox.fill(5_000 * seconds, 1).await;
         let (end, mut peak) = (Instant::now() + Duration::from_secs(seconds), 0.0);
         while Instant::now() < end {
             peak = resident().max(peak);
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
         }
         outbox.sql("delete from outbox where state = 'pending'").await;
         report.add(format!("burst, {}", sender.name), target.received() as f64 / seconds as f64, "messages/s");
@@ -58,7 +58,7 @@ pub async fn burst(stage: &Stage, report: &mut Report, seconds: u64, rest: Durat
     }
     tokio::time::sleep(rest).await;
     for (name, mut relay, _project) in resting {
-        report.add(format!("burst, {name}: after"), resident_mib(relay.id()).expect("the relay runs"), "MiB");
+        report.add(format!("burst, {name}: after"), proportional_mib(relay.id()), "MiB");
         relay.kill().and_then(|()| relay.wait()).expect("the relay ends");
     }
 }
@@ -93,4 +93,11 @@ pub fn resident_mib(process: u32) -> Option<f64> {
     let line = status.lines().find(|line| line.starts_with("VmRSS:"))?;
     let kib: f64 = line.split_whitespace().nth(1)?.parse().ok()?;
     Some(kib / 1024.0)
+}
+
+/// The resident size counts a plugin's image once for each slot that maps it. This counts it once, as a container's limit does.
+fn proportional_mib(process: u32) -> f64 {
+    let sums = std::fs::read_to_string(format!("/proc/{process}/smaps_rollup")).expect("the relay runs");
+    let kib = sums.lines().find_map(|line| line.strip_prefix("Pss:")?.split_whitespace().next()?.parse::<f64>().ok());
+    kib.expect("a proportional size") / 1024.0
 }

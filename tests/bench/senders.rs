@@ -58,9 +58,9 @@ impl Project {
     }
 
     /// Returns the command `outboxd run`, after the words of `wrapper`.
-    pub fn relay(&self, wrapper: &[&str], database: &str) -> Command {
+    pub fn relay(&self, wrapper: &str, database: &str) -> Command {
         let mut command = Command::new("env");
-        command.args(wrapper).args([env!("CARGO_BIN_EXE_outboxd"), "run", "--database", database]);
+        command.args(wrapper.split_whitespace()).args([env!("CARGO_BIN_EXE_outboxd"), "run", "--database", database]);
         command.current_dir(self.path()).env("OUTBOXD_CACHE", self.path().join("cache")).env("KEY", webhook::secret());
         command.env("OUTBOXD_LOG", "warn").stdout(Stdio::null());
         command

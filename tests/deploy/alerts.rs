@@ -150,7 +150,11 @@ fn each_alert_fires_when_its_condition_happens_and_not_before() {
             .unwrap()
             .to_owned()
     };
-    stage.outboxd(&["messages", "discard", &sleep()]).ok();
+    // If a renewal notices the discard first, the call is stopped and has no result to drop.
+    assert!(wait_for(PATIENCE, || {
+        stage.outboxd(&["messages", "discard", &sleep()]).ok();
+        wait_for(Duration::from_secs(2), || main.log().contains("result dropped"))
+    }));
     prometheus.expect("SettlesFenced");
     let mut application = Session::open(&stage.database).unwrap();
     application.execute("begin; create table written (id int)").unwrap();
@@ -163,7 +167,7 @@ fn each_alert_fires_when_its_condition_happens_and_not_before() {
     prometheus.expect("DatabaseDown ListenerLost SettlesUnknown");
 
     let fleet = Stage::sqlite();
-    execute(&fleet.database, "create table tenants (name text); insert into tenants values ('two words')");
+    execute(&fleet.database, "create table tenants (name text); insert into tenants values ('acme'), ('two words')");
     let discovered = |name: &str, table: &str| {
         format!(
             "[outboxes.{name}]\ndatabase = 'sqlite:{{name}}.db'\ndiscover = {{ database = {:?}, query = 'select name from {table}' }}\n",

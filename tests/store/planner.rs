@@ -76,7 +76,7 @@ pub const CLAIM_HEAD: &str = "claim (text[], bigint[], bigint, bigint, bigint, b
 /// The arguments with which one topic is read from its start.
 pub const FROM_START: &str = "'{0}', '{00000000-0000-0000-0000-000000000000}'";
 pub const CLAIM: &str = include_str!("../../host/store/src/postgres/sql/claim.sql");
-const DUE_TOPICS: &str = include_str!("../../host/store/src/postgres/sql/due_topics.sql");
+pub const DUE_TOPICS: &str = include_str!("../../host/store/src/postgres/sql/due_topics.sql");
 pub const SETTLE_HEAD: &str = "settle (uuid[], uuid[], text[], bigint[], text[], text[], text[], boolean[], bigint[], text[], bigint[], boolean[], boolean[])";
 pub const SETTLE: &str = include_str!("../../host/store/src/postgres/sql/settle.sql");
 pub const RELEASE: &str = include_str!("../../host/store/src/postgres/sql/release.sql");

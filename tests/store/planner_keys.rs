@@ -4,7 +4,7 @@ use sqlx::PgConnection;
 
 use crate::backend::TestStore;
 use crate::planner::{
-    CLAIM, CLAIM_HEAD, Cost, FROM_START, RELEASE, RENEW, SETTLE, SETTLE_HEAD, prepare, rows, set, settles,
+    CLAIM, CLAIM_HEAD, Cost, DUE_TOPICS, FROM_START, RELEASE, RENEW, SETTLE, SETTLE_HEAD, prepare, rows, set, settles,
 };
 
 const READ_TURNS: &str = include_str!("../../host/store/src/postgres/sql/read_turns.sql");
@@ -196,8 +196,7 @@ async fn new_keys_are_not_compared_each_with_each() {
     store.execute(fill).await.expect("fill the tables");
     store.execute("vacuum analyze outbox").await.expect("analyze");
     let mut connection = store.postgres_connection().await;
-    set(&mut connection, "enable_seqscan", "off").await;
-    set(&mut connection, "plan_cache_mode", "force_generic_plan").await;
+    plan_as_a_relay(&mut connection).await;
     prepare(&mut connection, READ_TURNS_HEAD, READ_TURNS).await;
     prepare(&mut connection, "write_turns (text)", WRITE_TURNS).await;
     prepare(&mut connection, "settle_delete (uuid[], uuid[], boolean[])", SETTLE_DELETE).await;
@@ -230,13 +229,10 @@ async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
     }
     let mut claims = store.postgres_connection().await;
     let mut ends = store.postgres_connection().await;
-    // The settings are those of a relay's connections.
     for connection in [&mut claims, &mut ends] {
-        set(connection, "plan_cache_mode", "force_generic_plan").await;
-        set(connection, "enable_seqscan", "off").await;
+        plan_as_a_relay(connection).await;
     }
     set(&mut ends, "enable_nestloop", "off").await;
-    set(&mut ends, "enable_bitmapscan", "off").await;
     let claiming = [
         (CLAIM_HEAD, "'{busy}', '{100}', 30000, 1048576, 4294967295, false"),
         (CLAIM_BY_KEY_HEAD, "'{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{true}', false"),
@@ -301,6 +297,42 @@ async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
         let is_low = cost.keys_read <= 100.0 && cost.mismatches <= 100.0 && cost.pages <= 3000.0;
         assert!(is_low, "{statement}: {cost:?}\n{plan:#}");
     }
+}
+
+/// Each message of a busy key leaves two old versions of the key's row, which an open snapshot keeps.
+#[tokio::test]
+async fn polls_and_claims_skip_the_old_versions_of_a_busy_key() {
+    let store = TestStore::postgres().await;
+    let report = TestStore::beside(&store).await;
+    report.execute("begin isolation level repeatable read; select 1").await.unwrap();
+    let fill = "insert into outbox (topic, key, payload) select 'busy', 'a', '{}' from generate_series(1, 20);
+         insert into outbox_keys (topic, key, free_at) values ('busy', 'a', '2001-01-01');
+         do $$ begin
+             for n in 1..2000 loop update outbox_keys set free_at = free_at + interval '1 s', cause = repeat('x', 1000); end loop;
+         end $$;
+         update outbox_keys set (head, turns) = (select id, array[id] from outbox limit 1)";
+    store.execute(fill).await.expect("fill the tables");
+    let mut connection = store.postgres_connection().await;
+    plan_as_a_relay(&mut connection).await;
+
+    let since_2020 = "'{1577836800000000}', '{00000000-0000-0000-0000-000000000000}'";
+    for (head, text, arguments) in [
+        ("due (text[])", DUE_TOPICS, "'{busy}'"),
+        (READ_TURNS_HEAD, READ_TURNS, "'{busy}', 200, 16, true, 2, false"),
+        (CLAIM_BY_KEY_HEAD, CLAIM_BY_KEY, "'{busy}', '{1}', 30000, 1048576, 4294967295, 200, 5, '{false}', false"),
+    ] {
+        prepare(&mut connection, head, text).await;
+        let (cost, plan) = Cost::of(&mut connection, &executes(head, arguments).replace(FROM_START, since_2020)).await;
+        // The old versions fill 500 pages.
+        assert!(cost.keys_read <= 25.0 && cost.pages <= 250.0, "{head}: {cost:?}\n{plan:#}");
+    }
+}
+
+/// Applies the settings that a relay's connections have in common.
+async fn plan_as_a_relay(connection: &mut PgConnection) {
+    set(connection, "plan_cache_mode", "force_generic_plan").await;
+    set(connection, "enable_seqscan", "off").await;
+    set(connection, "enable_bitmapscan", "off").await;
 }
 
 /// The EXECUTE text of a statement that was prepared with `head`.

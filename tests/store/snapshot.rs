@@ -2,18 +2,18 @@
 
 use std::time::{Duration, Instant};
 
-use outboxd_core::Transition;
+use outboxd_core::{OnDead, Order, Transition};
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::stage::PATIENCE;
 
 use crate::backend::{TOPIC, TestStore, draft, on_every_server, settlement, write};
 use crate::large::numbers;
 
-on_every_server! { a_message_before_the_bound_is_claimed_while_a_snapshot_is_open }
+on_every_server! { messages_and_keys_before_the_bound_are_claimed_while_a_snapshot_is_open }
 
 impl TestStore {
     /// Polls and claims as a relay does, until it has delivered `count` messages.
-    async fn deliver(&self, mut count: usize) {
+    async fn deliver(&self, order: Order, mut count: usize) {
         let deadline = Instant::now() + PATIENCE;
         while count > 0 {
             assert!(Instant::now() < deadline, "{count} messages are stranded");
@@ -21,7 +21,7 @@ impl TestStore {
                 tokio::time::sleep(Duration::from_millis(10)).await;
                 continue;
             }
-            let claims = self.claim(200).await;
+            let claims = self.claim_by_key(200, order).await;
             write(&*self.outbox, &Vec::from_iter(claims.iter().map(|claim| settlement(claim, Transition::Delivered))))
                 .await;
             count -= claims.len();
@@ -29,7 +29,7 @@ impl TestStore {
     }
 }
 
-async fn a_message_before_the_bound_is_claimed_while_a_snapshot_is_open(store: TestStore) {
+async fn messages_and_keys_before_the_bound_are_claimed_while_a_snapshot_is_open(store: TestStore) {
     let report = TestStore::beside(&store).await;
     let begin = match store.is_mysql() {
         true => "start transaction with consistent snapshot",
@@ -40,7 +40,7 @@ async fn a_message_before_the_bound_is_claimed_while_a_snapshot_is_open(store: T
     // These dead entries make a sweep slow enough for bounds to be used.
     store.execute(&format!("{}; update outbox set state = 'delivered'", fill(40_000))).await.unwrap();
     store.execute(&fill(2000)).await.unwrap();
-    store.deliver(2000).await;
+    store.deliver(Order::None, 2000).await;
 
     for topic in [TOPIC, "new"] {
         let old = format!("insert into outbox (topic, payload, available_at) values ('{topic}', '1', '2001-01-01')");
@@ -49,7 +49,16 @@ async fn a_message_before_the_bound_is_claimed_while_a_snapshot_is_open(store: T
     store.publish_one(draft(TOPIC)).await;
 
     assert!(store.outbox.due_topics().await.unwrap().topics.iter().any(|due| &*due.topic == "new"));
-    store.deliver(2).await;
+    store.deliver(Order::None, 2).await;
+
+    // Only its key makes a held message due.
+    let key = if store.is_mysql() { "`key`" } else { "key" };
+    let held = format!(
+        "insert into outbox (topic, {key}, payload, state) values ('{TOPIC}', 'a', '1', 'held');
+         insert into outbox_keys (topic, {key}, free_at) values ('{TOPIC}', 'a', '2001-01-01')"
+    );
+    store.execute(&held).await.unwrap();
+    store.deliver(Order::ByKey { on_dead: OnDead::Block }, 1).await;
 }
 
 #[tokio::test]

@@ -3,7 +3,8 @@
 //! While any session holds a snapshot, each delivered message leaves dead entries at the start of the index of due messages.
 //! So reading starts at the oldest message that the last poll found. That alone would strand messages, since a transaction
 //! may commit late, a row may be locked, and a producer can write any time. Polls therefore look back a little, some look
-//! back further, and *sweeps* read everything. While sweeps are cheap, every poll is one.
+//! back further, and *sweeps* read everything. While sweeps are cheap, every poll is one. Keys with a free slot are read from
+//! the same start, by the time at which they became free.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,7 +67,7 @@ impl Poll {
 /// The result of a poll.
 #[derive(Clone, Debug)]
 pub struct Polled<'a> {
-    /// The first unfinished message of each topic, including the paused ones.
+    /// The first unfinished message or free key of each topic, including the paused ones.
     pub oldest: &'a Starts,
     /// The database's clock. Microseconds since the epoch.
     pub now_us: i64,

@@ -40,9 +40,10 @@ pub(crate) async fn run(
     let (mut oldest, mut topics) = (Starts::default(), BTreeMap::new());
     for OldestRow { topic, due_us, id, is_paused, .. } in rows {
         let Some(topic) = topic else { continue };
-        if let (Ok(name), Some(id)) = (str::from_utf8(&topic), id) {
-            let position = due_us.filter(|due_us| *due_us > 0).map(|due_us| Position { due_us, id: MessageId(id) });
-            oldest.0.insert(name.into(), position.unwrap_or(Starts::FIRST));
+        if let Ok(name) = str::from_utf8(&topic) {
+            let id = MessageId(id.unwrap_or_default());
+            let found = due_us.filter(|due_us| *due_us > 0).map_or(Starts::FIRST, |due_us| Position { due_us, id });
+            oldest.0.entry(name.into()).and_modify(|first| *first = found.min(*first)).or_insert(found);
         }
         if !is_paused {
             let longest = topics.entry(topic).or_insert(i64::MIN);

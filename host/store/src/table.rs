@@ -93,7 +93,7 @@ impl Names {
         names.set("wake_literal", literal(&format!("{}()", qualified(&table.derived("wake")))));
         names.set("channel_literal", literal(&table.channel()));
         fragments!(names, "postgres/sql": summary scan endpoint_columns not_cancelled next_history lease claimed pass_slot lease_horizon
-            lane_start unfinished snapshot_age);
+            lane_start key_of unfinished snapshot_age);
         names.set_fragment(
             "is_waiting_replay",
             r#"({is_first_attempt} and history::jsonb @> '[{"result": "delivered"}]')"#,

@@ -165,8 +165,8 @@ struct Writes {
 
 impl MySql {
     async fn poll(&self, poll: &Poll) -> Result<Vec<(i64, String)>, StoreError> {
-        let add = |parts: Sql, (topic, position)| {
-            fill!("?1 ?2", parts, fill!(self.sql.due_topic, topic, start(&self.sql, position)))
+        let add = |parts: Sql, (topic, position): (_, Position)| {
+            fill!("?1 ?2", parts, fill!(self.sql.due_topic, topic, start(&self.sql, position), position.due_us))
         };
         let bounded = poll.starts.0.iter().map(|(topic, position)| (topic, *position)).fold(fill!(""), add);
         // An idle relay only reads, so nothing else would make it leave a primary that was demoted.

@@ -130,7 +130,7 @@ pub(super) async fn arrange_lanes(
         if !new.is_empty() {
             session.queue(fill!(sql.add_keys, list(new.iter().map(|key| fill!("(?1, ?2)", lane.topic, key)))));
         }
-        let free = fill!(sql.free_keys, lane.topic, keys_max(lanes).min(FREE_KEYS_MAX));
+        let free = fill!(sql.free_keys, lane.topic, keys_max(lanes).min(FREE_KEYS_MAX), starts.of(&lane.topic).due_us);
         asked.keys.extend(session.column::<Name>(free).await?);
         changed += arrange_keys(session, lane.topic.as_bytes(), lanes, mode, pick, asked).await?;
     }

@@ -74,6 +74,8 @@ pub(super) fn settings(options: &StoreOptions, purpose: Purpose) -> Vec<(&'stati
             ("plan_cache_mode", "force_generic_plan"),
             ("enable_seqscan", "off"),
             ("enable_tidscan", "on"),
+            // A bitmap scan reads every old version of a key, where key_of.sql stops at the newest.
+            ("enable_bitmapscan", "off"),
             ("synchronous_commit", "off"),
         ],
         Purpose::Settles => &[

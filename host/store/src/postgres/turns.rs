@@ -3,7 +3,7 @@
 //!
 //! There is no transaction, so a relay that freezes in between holds no lock. `write_turns.sql` locks keys before
 //! messages and skips locked rows, while settles lock messages first: that avoids deadlocks. The planner has no useful
-//! statistics for the keys table, so each key is looked up by itself and written with `on conflict`.
+//! statistics for the keys table, so each key is looked up by itself and written by its place.
 //!
 //! `pass_slot.sql` repeats the rule for an ordered key within the settle. Deciding that in Rust costs the server half
 //! as much again per message.

@@ -1,5 +1,5 @@
--- The part of due_topics.sql for topic ?1, from start.sql ?2 until a second from now: each claim leaves a dead entry at the end
--- of its lease.
+-- The part of due_topics.sql for topic ?1, from start.sql ?2 and ?3 microseconds since the epoch until a second from now: each
+-- claim leaves a dead entry at the end of its lease.
 union all
 (
     select m.topic, m.available_at, m.id
@@ -9,5 +9,15 @@ union all
         and (?2)
         and m.available_at <= utc_timestamp(6) + interval 1 second
     order by m.topic, m.phase, m.available_at, m.id
+    limit 1
+)
+union all
+(
+    select k.topic, k.free_at, null
+    from {keys} as k force index (free)
+    where k.topic = ?1
+        and k.is_free = 1
+        and k.free_at between timestamp '1970-01-01 00:00:00' + interval ?3 microsecond and utc_timestamp(6) + interval 1 second
+    order by k.topic, k.is_free, k.free_at
     limit 1
 )

@@ -21,15 +21,15 @@ from (
     union all
     select f.topic, f.since, null
     from (
-        select t.topic, (
+        select t.topic, if(t.topic in (?1), null, (
             select k.free_at
             from {keys} as k force index (free)
             where k.topic = t.topic
                 and k.is_free = 1
             order by k.topic, k.is_free, k.free_at
             limit 1
-        ) as since
-        from (select distinct topic from {keys} force index (free)) as t
+        )) as since
+        from (select distinct topic from {keys} force index (primary)) as t
     ) as f
     where f.since is not null
     union all

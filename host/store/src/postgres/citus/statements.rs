@@ -11,13 +11,12 @@ use crate::statement::Names;
 use crate::table::literal;
 
 /// Each slot with its SQL on plain PostgreSQL and on a shard.
-const SLOTS: [(&str, &str, &str); 16] = [
+const SLOTS: [(&str, &str, &str); 15] = [
     // A key's row has the tenant of its messages, so that a split keeps them together.
     ("tenant", "", "tenant, "),
     ("and_tenant", "", ", tenant"),
     ("d.tenant", "", "d.tenant, "),
     ("due.tenant", "", "due.tenant, "),
-    ("k.tenant", "", "k.tenant, "),
     ("l.tenant", "", "l.tenant, "),
     ("m.tenant", "", "m.tenant, "),
     ("o.tenant", "", "o.tenant, "),
@@ -166,7 +165,6 @@ mod tests {
 
         for statement in [
             &sql.read_turns,
-            &sql.write_turns,
             &sql.settle,
             &sql.settle_delete,
             &sql.free_discarded,

@@ -23,7 +23,7 @@ where m.ctid = any (array(
         from only {table} as o
         where o.topic = lane.topic
             and o.state in ('pending', 'processing')
-            and (o.available_at, o.id) >= {lane_start}
+            and (o.available_at, o.id) >= ({lane_start}, lane.id)
             and o.available_at <= now()
             and coalesce(o.lapses, 0)::bigint + case when o.state = 'processing' then 1 else 0 end <= $5
             and (not $6 or {is_first_attempt})

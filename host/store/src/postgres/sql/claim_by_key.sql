@@ -24,31 +24,28 @@ where m.ctid = any (array(
         select o.ctid as place
         from only {table} as o
         where o.ctid = any (array(
-                select w.place
+                select o.place
                 from (
                     select d.ctid as place, d.id, d.topic, d.key
                     from only {table} as d
                     where d.topic = lane.topic
                         and d.state in ('pending', 'processing')
-                        and (d.available_at, d.id) >= {lane_start}
+                        and (d.available_at, d.id) >= ({lane_start}, lane.id)
                         and d.available_at <= now()
                         and coalesce(d.lapses, 0)::bigint + case when d.state = 'processing' then 1 else 0 end <= $5
                         and (not $9 or {is_first_attempt})
                     order by d.available_at, d.id
                     limit $6
-                ) as w
-                where w.key is null
+                ) as o
+                where o.key is null
                     or case
                         -- Turns in an ordered topic are from before it was ordered.
-                        when lane.is_ordered
-                            then w.id = (select k.head from {keys} as k where k.topic = w.topic and k.key = w.key and k.turns = '{}')
+                        when lane.is_ordered then (select o.id = l.head and l.turns = '{}' {key_of})
                         -- A retry ends a turn. The lock reads the key as it is now, and keeps it unchanged until this
                         -- claim is written.
                         else (
-                            select w.id = any (k.turns) and k.free_at <= now() and (k.failures < $7 or w.id = k.head)
-                            from {keys} as k
-                            where k.topic = w.topic
-                                and k.key = w.key
+                            select o.id = any (l.turns) and l.free_at <= now() and (l.failures < $7 or o.id = l.head)
+                            {key_of}
                             for share skip locked
                         )
                     end
@@ -66,6 +63,4 @@ where m.ctid = any (array(
 ))
 returning
     {claimed},
-    -- The index of failing keys answers this; it is mostly empty.
-    coalesce((select k.failures from {keys} as k where k.topic = m.topic and k.key = m.key and k.failures > 0), 0)::bigint
-        as key_failures
+    coalesce((select (select l.failures {key_of}) from (select m.topic, m.key) as o), 0)::bigint as key_failures

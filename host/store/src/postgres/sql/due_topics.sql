@@ -6,9 +6,12 @@
 with recursive writable as (
     delete from {control} where false
 ),
-topics as (
+gaps as (
     select gap.topic, lead(gap.topic) over (order by gap.topic) as before, gap.topic = '' as is_found
     from unnest(array_prepend('', $1::text[])) as gap (topic)
+),
+topics as (
+    select * from gaps
     union all
     select next.topic::text collate "default", topics.before, true
     from topics
@@ -35,24 +38,15 @@ topics as (
     ) as next
 ),
 free_topics as (
-    (
-        select topic
-        from {keys}
-        where is_free
-        order by topic
-        limit 1
-    )
+    select * from gaps
     union all
-    select (
-        select k.topic
-        from {keys} as k
-        where k.is_free
-            and k.topic > free_topics.topic
-        order by k.topic
-        limit 1
-    )
-    from free_topics
-    where free_topics.topic is not null
+    select next.topic, t.before, true
+    from free_topics as t
+    cross join lateral (
+        (select k.topic from {keys} as k where k.is_free and k.topic > t.topic and k.topic < t.before order by k.topic limit 1)
+        union all
+        (select k.topic from {keys} as k where k.is_free and k.topic > t.topic and t.before is null order by k.topic limit 1)
+    ) as next
 ),
 due as (
     select topics.topic, oldest.available_at as since, oldest.id
@@ -70,14 +64,26 @@ due as (
     select lane.topic, oldest.available_at, oldest.id
     from unnest($1::text[], $2::bigint[], $3::uuid[]) as lane (topic, due_us, id)
     cross join lateral (
-        select o.available_at, o.id
-        from only {table} as o
-        where o.topic = lane.topic
-            and o.state in ('pending', 'processing')
-            and (o.available_at, o.id) >= {lane_start}
-            and o.available_at <= now() + interval '1 second'
-        order by o.available_at, o.id
-        limit 1
+        (
+            select o.available_at, o.id
+            from only {table} as o
+            where o.topic = lane.topic
+                and o.state in ('pending', 'processing')
+                and (o.available_at, o.id) >= ({lane_start}, lane.id)
+                and o.available_at <= now() + interval '1 second'
+            order by o.available_at, o.id
+            limit 1
+        )
+        union all
+        (
+            select k.free_at, null
+            from {keys} as k
+            where k.topic = lane.topic
+                and k.is_free
+                and k.free_at between {lane_start} and now() + interval '1 second'
+            order by k.free_at
+            limit 1
+        )
     ) as oldest
     union all
     select free_topics.topic, oldest.free_at, null
@@ -90,6 +96,7 @@ due as (
         order by k.free_at
         limit 1
     ) as oldest
+    where free_topics.is_found
     union all
     select null, null, null
 )

@@ -6,3 +6,4 @@ set failing_since = case when $3::text is not null then coalesce(failing_since, 
 where id = (select e.id from {endpoints} as e where e.id = $1 for no key update skip locked)
     and revision = $2
     and state = 'enabled'
+    and (last_error, failing_since is null) is distinct from ($3, $3 is null)

@@ -19,7 +19,7 @@ due as materialized (
         from {table} as d
         where d.topic = lane.topic
             and d.state in ('pending', 'processing')
-            and (d.available_at, d.id) >= {lane_start}
+            and (d.available_at, d.id) >= ({lane_start}, lane.id)
             and d.available_at <= now()
             and (not $6 or {is_first_attempt})
         order by d.available_at, d.id
@@ -27,10 +27,7 @@ due as materialized (
     ) as o
     left join lateral (
         select l.ctid::text as place, l.xmin::text as version, l.head, l.turns, case when l.free_at > now() then 1 else 0 end as free_at, l.failures
-        from {keys} as l
-        where l.topic = o.topic
-            and l.key = o.key
-        limit 1
+        {key_of}
     ) as k on true
     where o.key is not null
         and ($4 or k.head is null or k.free_at > 0)
@@ -53,7 +50,7 @@ asked as materialized (
         from {keys} as l
         where l.topic = lane.topic
             and l.is_free
-            and l.free_at <= now()
+            and l.free_at between {lane_start} and now()
         order by l.free_at, l.key
         limit $3
     ) as free

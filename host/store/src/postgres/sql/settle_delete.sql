@@ -22,12 +22,10 @@ locked as materialized (
     from (select * from of_key order by of_key.topic, of_key.key) as o
     cross join lateral (
         select {l.tenant}l.topic, l.key, l.head, l.turns, l.free_at
-        from {keys} as l
-        where l.topic = o.topic
-            and l.key = o.key
-            and (l.head = any (o.ids) or l.turns && o.ids)
+        {key_of}
         for no key update of l
     ) as k
+    where k.head = any (o.ids) or k.turns && o.ids
 ),
 {pass_slot},
 freed as (

@@ -4,7 +4,7 @@ from (select $2::bigint as due_us, $3::uuid as id) as lane
 cross join only {table} as o
 where o.topic = $1
     and o.state in ('pending', 'processing')
-    and (o.available_at, o.id) >= {lane_start}
+    and (o.available_at, o.id) >= ({lane_start}, lane.id)
     and o.available_at <= now()
 order by o.available_at {direction}, o.id {direction}
 offset $4

@@ -11,10 +11,10 @@ with decided as materialized (
     )
 ),
 locked as materialized (
-    select {k.tenant}k.place, k.topic, k.key, k.was_free, k.free_at, k.cause, d.head, d.turns, d.given, d.held, d.is_over
+    select k.place, k.was_free, k.free_at, k.cause, d.head, d.turns, d.given, d.held, d.is_over
     from decided as d
     cross join lateral (
-        select {l.tenant}l.ctid as place, l.topic, l.key, l.head is null as was_free, l.free_at, l.cause
+        select l.ctid as place, l.head is null as was_free, l.free_at, l.cause
         from {keys} as l
         where l.ctid = d.place::tid
             and l.xmin::text = d.version
@@ -63,24 +63,16 @@ outcome as materialized (
     from locked as l
 ),
 noted as (
-    insert into {keys} as k ({tenant}topic, key, head, turns, free_at, cause, holds)
-    select
-        {l.tenant}l.topic,
-        l.key,
-        case when l.is_complete then l.head end,
-        array(select t.id from unnest(l.turns) as t (id) where t.id <> all (l.given) or t.id in (select g.id from given as g)),
-        case when l.is_paused then now() + case l.cause when 'locked' then interval '2 s' else interval '0.1 s' end else l.free_at end,
-        case when l.is_paused then 'locked' when l.given <> '{}' then nullif(l.cause, 'locked') else l.cause end,
-        least(cardinality(l.held), 1)
-    from outcome as l
-    where not l.is_over
-    on conflict (topic, key{and_tenant}) do update
-    set head = excluded.head,
-        turns = excluded.turns,
-        free_at = excluded.free_at,
-        cause = excluded.cause,
+    update {keys} as k
+    set head = case when l.is_complete then l.head end,
+        turns = array(select t.id from unnest(l.turns) as t (id) where t.id <> all (l.given) or t.id in (select g.id from given as g)),
+        free_at = case when l.is_paused then now() + case l.cause when 'locked' then interval '2 s' else interval '0.1 s' end else l.free_at end,
+        cause = case when l.is_paused then 'locked' when l.given <> '{}' then nullif(l.cause, 'locked') else l.cause end,
         -- Relays of earlier versions read holds: it tells them that the key may have messages which they have not seen.
-        holds = k.holds + excluded.holds
+        holds = k.holds + least(cardinality(l.held), 1)
+    from outcome as l
+    where k.ctid = l.place
+        and not l.is_over
 ),
 gone as (
     delete from {keys} as k

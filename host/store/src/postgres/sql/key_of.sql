@@ -1,0 +1,7 @@
+-- The row l of the key of o. An open snapshot keeps every old version of a busy key in the index, and the newest is usually
+-- the last. The range makes the scan read backwards and stop there: with an equality the planner would drop the order.
+from {keys} as l
+where l.topic = o.topic
+    and l.key between o.key and o.key
+order by l.key desc
+limit 1

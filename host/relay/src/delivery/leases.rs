@@ -203,6 +203,7 @@ impl Leases {
     fn lose(&self, held: &mut BTreeMap<MessageId, Lease>, id: MessageId, why: &str) {
         if let Some(lease) = held.remove(&id) {
             lease.stop.cancel();
+            metrics::counter!("outboxd_settles_fenced_total").increment(1);
             warn!(message.id = %id, lease.id = %lease.lease_id, "the lease of message {id} is lost: {why}; its call is stopped and no result is saved");
         }
     }
@@ -237,5 +238,33 @@ impl HeldLease {
 impl Drop for HeldLease {
     fn drop(&mut self) {
         self.remove();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metrics_exporter_prometheus::PrometheusBuilder;
+    use outboxd_core::{Lane, Order};
+    use outboxd_store::{MemoryMessage, MemoryStore};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_lease_whose_renewal_fails_is_counted_once() {
+        const LEASE: Duration = Duration::from_secs(30);
+        let store = Arc::new(MemoryStore::default());
+        store.put(MemoryMessage { topic: "a".into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
+        let claim = store.claim(&[Lane::new("a", 1, Order::None)], LEASE, 1).await.unwrap().claims.remove(0);
+        let (leases, recorder) = (Leases::new(store, LEASE), PrometheusBuilder::new().build_recorder());
+        let lease = leases.hold(&claim, Instant::now());
+
+        for _ in 0..2 {
+            metrics::with_local_recorder(&recorder, || {
+                leases.note(&[lease.held], &[LeaseStatus::Lost], Instant::now())
+            });
+        }
+
+        assert!(lease.stop.is_cancelled());
+        assert!(recorder.handle().render().contains("outboxd_settles_fenced_total 1\n"));
     }
 }

@@ -51,7 +51,7 @@ const GROUPS: &[(&str, &[Metric])] = &[
         Metric(Counter, "outboxd_retries_woken_total{topic}", "Retries started early, after a recovery or as a probe"),
         Metric(Counter, "outboxd_dead_letter_events_dropped_total", "Dead-letter events that the database rejected"),
         Metric(Gauge, "outboxd_locked_results", "Results that wait for a row lock"),
-        Metric(Counter, "outboxd_settles_fenced_total", "Results dropped because this relay had lost the lease"),
+        Metric(Counter, "outboxd_settles_fenced_total", "Results dropped or calls stopped because this relay had lost the lease"),
         Metric(Counter, "outboxd_settles_unknown_total", "Results that the database may or may not have saved"),
         Metric(Counter, "outboxd_leases_lapsed_total", "Messages taken over after a lease expired"),
         Metric(Counter, "outboxd_calls_interrupted_total",

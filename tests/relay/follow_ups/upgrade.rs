@@ -56,6 +56,18 @@ fn a_role_on_postgres_is_told_the_grant_and_loses_nothing_if_it_is_revoked() {
 }
 
 #[test]
+fn doctor_names_the_grant_that_a_dead_letter_topic_needs() {
+    let stage = Stage::postgres();
+    let url = role(&stage, "reporter");
+    stage.install_verbs("[retry]\ndead_letter_topic = 'failed'");
+
+    let findings = stage.outboxd(&["doctor", "--database", &url]).stdout;
+
+    assert_says(&*findings, "dead_letter_topic needs the privilege to insert messages");
+    assert_says(findings, "grant insert on outbox to reporter");
+}
+
+#[test]
 fn a_follow_up_that_postgres_refuses_hurts_its_own_message_alone() {
     let stage = Stage::postgres();
     execute(&stage, "alter table outbox add constraint lucky check (payload::text <> '13')");

@@ -8,6 +8,11 @@ use outboxd_core::{Draft, TopicPattern};
 
 const KEY: &str = "dead_letter_topic";
 
+/// Returns the key of a manifest and its text that requires the insert privilege, if there is one.
+pub fn inserting_key(manifest: &super::Manifest, text: &str) -> Option<&'static str> {
+    manifest.inserts_by().or(dead_letter_topic(text).map(|_| "[retry] dead_letter_topic"))
+}
+
 /// Returns the dead-letter topic of a manifest that has been parsed without an error.
 pub fn dead_letter_topic(manifest: &str) -> Option<String> {
     read(&Reader::parse("", manifest).ok()?)

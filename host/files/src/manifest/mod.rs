@@ -19,7 +19,7 @@ use outboxd_base::schedule::Schedule;
 use outboxd_core::{Backoff, BatchLimits, EndpointPolicy, Order, Rate, RetryPolicy, Subscription, TopicPattern};
 
 pub use self::credentials::credential_allowlist;
-pub use self::dead_letter::dead_letter_topic;
+pub use self::dead_letter::{dead_letter_topic, inserting_key};
 pub use self::endpoint_options::endpoint_options;
 pub use self::grants::{Ceiling, Grants, destinations, networks, peers};
 pub use self::read_secrets::read_secrets;

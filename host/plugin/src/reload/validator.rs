@@ -12,7 +12,7 @@ use super::pending::Validated;
 use super::{built_in, overrides};
 use crate::cache::Cache;
 use crate::compile::{Content, check_kind};
-use crate::manifest::{Manifest, Profile, dead_letter_topic, endpoint_options, read_secrets};
+use crate::manifest::{Manifest, Profile, dead_letter_topic, endpoint_options, inserting_key, read_secrets};
 use crate::runtime::{GuestCode, Reuse, Sandbox, script};
 use crate::serving::Version;
 use crate::test_cases::read_goldens;
@@ -89,8 +89,7 @@ impl Validator {
     async fn prepare(&self, name: &str, content: &Content) -> Result<Arc<Version>, String> {
         let text = content.manifest.as_deref().unwrap_or_default();
         let manifest = self.rules.parse_for(name, text, &self.sandbox.secrets)?;
-        let inserts_by = manifest.inserts_by().or(dead_letter_topic(text).map(|_| "[retry] dead_letter_topic"));
-        if let (Some(key), Some(ask)) = (inserts_by, &self.missing_insert)
+        if let (Some(key), Some(ask)) = (inserting_key(&manifest, text), &self.missing_insert)
             && let Some(grant) = ask().await
         {
             return Err(format!(

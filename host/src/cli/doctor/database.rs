@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use outboxd_admin::operations::environment;
 use outboxd_core::DatabaseKind;
-use outboxd_plugin::Manifest;
 use outboxd_store::{Finding, Notify, Store, StoreError, StoreOptions, TopicStats, Verdict};
 
 use super::manifests::Folder;
@@ -21,7 +20,7 @@ pub async fn examine(
     // Opening an SQLite file as an outbox changes its journal mode, so a file with a failure is not opened.
     let is_file = DatabaseKind::of(&options.url) == Ok(DatabaseKind::Sqlite);
     if !is_file || findings.iter().all(|finding| finding.verdict != Verdict::Fail) {
-        findings.extend(follow_ups(options.clone(), folder.plugins.iter().find_map(Manifest::inserts_by)).await);
+        findings.extend(follow_ups(options.clone(), folder.inserting_key).await);
         if options.shard.is_none() {
             findings.extend(schedules::examine(options.clone(), folder).await);
         }

@@ -7,6 +7,7 @@ use outboxd_admin::operations::copies;
 use outboxd_admin::operations::orphans::{self, Orphans};
 use outboxd_base::input::{self, SETTINGS_BYTES_MAX};
 use outboxd_core::endpoint_rules::TEST_TOPIC;
+use outboxd_files::manifest::inserting_key;
 use outboxd_plugin::{Flaw, Manifest, ManifestFile, ManifestRules};
 use outboxd_store::{Finding, OutboxAdmin, TopicStats};
 
@@ -21,6 +22,8 @@ pub struct Folder {
     pub plugins: Vec<Manifest>,
     /// Which messages each of those gets.
     pub routing: Vec<outboxd_core::Routing>,
+    /// A key of one of those that requires the insert privilege.
+    pub inserting_key: Option<&'static str>,
     files: Vec<ManifestFile>,
     /// Without a folder, the relay runs elsewhere.
     exists: bool,
@@ -36,14 +39,16 @@ impl Folder {
             let name = component.file_stem()?.to_str().filter(|name| !name.starts_with(['.', '_']))?;
             let file = component.with_extension("toml");
             let text = if file.is_file() { input::text_file(file, SETTINGS_BYTES_MAX).ok()? } else { String::new() };
-            rules.parse_for(name, &text, &config.secrets).ok().map(|manifest| (manifest.routing(name), manifest))
+            let manifest = rules.parse_for(name, &text, &config.secrets).ok()?;
+            Some((manifest.routing(name), inserting_key(&manifest, &text), manifest))
         });
-        let (routing, plugins) = plugins.unzip();
+        let (routing, keys, plugins): (_, Vec<_>, _) = plugins.collect();
+        let inserting_key = keys.into_iter().flatten().next();
         let files = paths
             .iter()
             .filter_map(|path| rules.read_for(path, &config.secrets))
             .filter(|file| file.flaw != Some(Flaw::Foreign));
-        Folder { plugins, routing, files: files.collect(), exists: config.plugins.is_dir() }
+        Folder { plugins, routing, inserting_key, files: files.collect(), exists: config.plugins.is_dir() }
     }
 
     /// Returns whether a plugin owns the topic or subscribes to it.

@@ -63,7 +63,7 @@ function send(rows, token, isBatch, isAlone = false) {
   const code = exceptionOf(answer);
   // An insert is answered with an empty body. An exception may follow a status of 200, if the answer had begun before it.
   if (answer.status === 200 && code === undefined && answer.text.trim() === '') return requireComplete(answer);
-  const reason = `ClickHouse answered ${answer.status}: ${answer.text.slice(0, 300).trim()}`;
+  const reason = `ClickHouse responded with ${answer.status}: ${answer.text.slice(0, 300).trim()}`;
   // The other errors with code 252 mean overload, which smaller inserts would make worse.
   const isTooLarge = answer.status === 413 || (code === '252' && answer.text.includes('Too many partitions'));
   // Code 32 also means that a shard has closed its connection.

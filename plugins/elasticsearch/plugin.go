@@ -118,10 +118,10 @@ func judge(answer outboxd.Answer) error {
 	case bytes.Contains(answer.Body, []byte("_id must be unset")):
 		return outboxd.Retry(0, "a time series index rejects the message's ID, which prevents duplicates; use another kind of index")
 	case said.Status == 413, said.Status == 400 && isOfTheDocument(said.Error.Type, said.Error.Reason):
-		return outboxd.Cancel("Elasticsearch answered %d: %s", said.Status, answer.Body)
+		return outboxd.Cancel("Elasticsearch responded with %d: %s", said.Status, answer.Body)
 	}
 	// An index can be made, a key corrected, a cluster healed.
-	return outboxd.Retry(answer.RetryAfter(), "Elasticsearch answered %d: %s", said.Status, answer.Body)
+	return outboxd.Retry(answer.RetryAfter(), "Elasticsearch responded with %d: %s", said.Status, answer.Body)
 }
 
 // isOfTheDocument says whether a refusal is of the document itself, which no later try would change.

@@ -73,7 +73,7 @@ def judge(response: http.Response) -> None:
         if isinstance(said.get("id"), str) and said["id"]:
             return
         raise retry(f"the mail service responded {status} without the email's ID: {response.body[:200].decode(errors='replace')}")
-    reason = f"the mail service answered {status}: {response.body[:200].decode(errors='replace')}"
+    reason = f"the mail service responded with {status}: {response.body[:200].decode(errors='replace')}"
     if name in ("daily_quota_exceeded", "monthly_quota_exceeded"):
         raise retry(reason, QUOTA_PAUSE_MS)
     if name == "invalid_idempotent_request":

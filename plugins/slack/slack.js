@@ -23,7 +23,7 @@ export function handle(message) {
   const error = errorOf(answer);
   if (error === undefined) return;
 
-  const reason = `Slack answered ${answer.status}: ${answer.text.slice(0, 200) || 'an empty body instead of "ok"'}`;
+  const reason = `Slack responded with ${answer.status}: ${answer.text.slice(0, 200) || 'an empty body instead of "ok"'}`;
   throw TEXT_IS_WRONG.has(error) ? cancel(reason) : retry(reason, answer.retryAfterMs);
 }
 

@@ -150,7 +150,7 @@ fn a_refusal_of_two_readings_says_how_to_sign_by_one() {
 
     let error = message["last_error"].as_str().expect("an error");
     assert!(
-        error.starts_with("answered 401: bad signature (secret \"HEX\" can be read as text and as base64"),
+        error.starts_with("responded with 401: bad signature (secret \"HEX\" can be read as text and as base64"),
         "{error}"
     );
 }

@@ -114,7 +114,7 @@ fn slack() {
     let _relay = stage.relay_in(&[("SLACK_URL", &receiver.url("/services/T000/B000/XXXX"))]);
     let message = stage.wait_until(&id, "delivered");
 
-    assert_eq!(message["history"][0]["error"], "Slack answered 500: rollup_error", "{message:#}");
+    assert_eq!(message["history"][0]["error"], "Slack responded with 500: rollup_error", "{message:#}");
     let received = receiver.received();
     assert_eq!(received.len(), 2);
     assert_eq!(received[1].path, "/services/T000/B000/XXXX");

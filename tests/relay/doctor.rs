@@ -349,7 +349,7 @@ fn who_holds_a_snapshot_is_named_with_pid_age_and_query() {
     assert_says(&warned, "warn", "the long report", "");
     assert_says(&young, "ok", " s by pid", "");
     runtime.block_on(async { sqlx::raw_sql("rollback").execute(&mut connection).await.expect("rolled back") });
-    assert_says(&finding_with(&stage, "snapshot", &["--snapshot-max", "0s"]), "ok", "nobody", "");
+    assert_says(&finding_with(&stage, "snapshot", &["--snapshot-max", "0s"]), "ok", "none is open", "");
 }
 
 #[test]

@@ -61,7 +61,7 @@ fn a_server_error_is_tried_again_and_its_words_are_kept() {
     let (message, received) = story("", &json!({ "status": 500 }), "delivered");
 
     assert_eq!(results(&message), ["retry", "delivered"], "{message:#}");
-    assert_eq!(message["history"][0]["error"], "answered 500: the target's words", "{message:#}");
+    assert_eq!(message["history"][0]["error"], "responded with 500: the target's words", "{message:#}");
     assert_eq!(received[0].id(), received[1].id(), "every attempt has the message's id");
 }
 
@@ -97,7 +97,7 @@ fn gone_is_dead_at_once_and_so_is_any_4xx_where_the_settings_say_so() {
         let (message, received) = story(settings, &json!({ "status": status }), "dead");
 
         assert_eq!(message["reason"], "cancelled", "{message:#}");
-        assert_eq!(message["last_error"], format!("answered {status}: the target's words"));
+        assert_eq!(message["last_error"], format!("responded with {status}: the target's words"));
         assert_eq!(received.len(), 1);
     }
 }

@@ -23,7 +23,7 @@ pub fn admit(claim: &Claim, policy: &RetryPolicy, max_lapses: u32) -> Result<(),
         return refused(Reason::TooLarge, format!("the headers have more than {mib} MiB, and more than payload_max"));
     }
     if claim.attempt.0 > policy.max_attempts {
-        return refused(Reason::Exhausted, format!("all {} attempts are spent", policy.max_attempts));
+        return refused(Reason::Exhausted, format!("all {} attempts have been used", policy.max_attempts));
     }
     Ok(())
 }

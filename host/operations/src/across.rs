@@ -97,7 +97,8 @@ impl<S: Clone> Across<S> {
                 Err(error) => drop(failed.insert(index, error)),
             }
         }
-        let error = || StoreError::Broken("the time ran out before it was asked; select fewer outboxes".into());
+        let error =
+            || StoreError::Broken("the request timed out before it reached this outbox; select fewer outboxes".into());
         failed.extend(servers.into_values().flat_map(|server| server.waiting).map(|index| (index, error())));
         self.drop_failed(failed)
     }
@@ -222,7 +223,7 @@ mod tests {
         across.all(counted).await.unwrap();
 
         assert_eq!(asked.get(), 3 * PER_SERVER_MAX);
-        assert!(across.unavailable[0].error.contains("time ran out"));
+        assert!(across.unavailable[0].error.contains("timed out"));
     }
 
     #[tokio::test(start_paused = true)]

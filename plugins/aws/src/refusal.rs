@@ -31,7 +31,7 @@ impl Refusal {
         let code = code.unwrap_or("without a receipt");
         let excerpt: String =
             text.chars().take(EXCERPT_MAX).map(|char| if char.is_control() { ' ' } else { char }).collect();
-        Refusal { cause: cause(status, code, text), reason: format!("answered {status} {code}: {excerpt}") }
+        Refusal { cause: cause(status, code, text), reason: format!("responded with {status} {code}: {excerpt}") }
     }
 }
 

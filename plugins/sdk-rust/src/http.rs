@@ -71,7 +71,7 @@ impl Request {
             or_header(&mut self.0.headers, "traceparent", parent);
         }
         let http::Response { status, headers, body } =
-            http::send(&self.0).map_err(|error| retry(no_answer(error), None))?;
+            http::send(&self.0).map_err(|error| retry(no_response(error), None))?;
         Ok(Answer { status, headers, body })
     }
 }
@@ -107,7 +107,7 @@ impl Answer {
     }
 }
 
-fn no_answer(error: HttpError) -> String {
+fn no_response(error: HttpError) -> String {
     match error {
         HttpError::Denied(what) => format!("denied: {what}"),
         HttpError::Dns => "no response: the host's name could not be resolved".into(),

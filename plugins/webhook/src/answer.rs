@@ -79,8 +79,8 @@ fn describe(answer: &Answer) -> String {
         _ => "",
     };
     match excerpt(answer.body) {
-        text if text.is_empty() => format!("answered {}{hint}", answer.status),
-        text => format!("answered {}{hint}: {text}", answer.status),
+        text if text.is_empty() => format!("responded with {}{hint}", answer.status),
+        text => format!("responded with {}{hint}: {text}", answer.status),
     }
 }
 
@@ -140,7 +140,7 @@ mod tests {
 
         for status in [502, 503, 504] {
             let asks = Answer { status, headers: &headers, body: b"" };
-            let throttled = Verdict::Throttled { reason: format!("answered {status}"), after_ms: Some(3_000) };
+            let throttled = Verdict::Throttled { reason: format!("responded with {status}"), after_ms: Some(3_000) };
             assert_eq!(verdict(&asks, On4xx::Cancel, SystemTime::UNIX_EPOCH), throttled);
             assert!(is_retry(&answer(status)), "{status}");
         }
@@ -171,7 +171,7 @@ mod tests {
 
         let verdict = verdict(&answer, On4xx::Cancel, SystemTime::UNIX_EPOCH);
 
-        assert_eq!(verdict, Verdict::Retry { reason: "answered 500: database is away".into(), after_ms: None });
+        assert_eq!(verdict, Verdict::Retry { reason: "responded with 500: database is away".into(), after_ms: None });
     }
 
     #[test]
@@ -210,6 +210,6 @@ mod tests {
 
         let verdict = verdict(&answer, On4xx::Cancel, SystemTime::UNIX_EPOCH);
 
-        assert_eq!(verdict, Verdict::Throttled { reason: "answered 503".into(), after_ms: Some(3_000) });
+        assert_eq!(verdict, Verdict::Throttled { reason: "responded with 503".into(), after_ms: Some(3_000) });
     }
 }

@@ -41,7 +41,7 @@ impl Guest for Webhook {
             body: message.payload,
             timeout_ms: Some(settings.timeout_ms(context::deadline_ms())),
         };
-        let response = send(&request).map_err(|error| later(no_answer(error)))?;
+        let response = send(&request).map_err(|error| later(no_response(error)))?;
         if settings.accepted.contains(&response.status) {
             return Ok(());
         }
@@ -137,7 +137,7 @@ fn not_signed(secret: &str, error: SignError) -> String {
     }
 }
 
-fn no_answer(error: HttpError) -> String {
+fn no_response(error: HttpError) -> String {
     match error {
         HttpError::Denied(what) => format!("denied: {what}"),
         HttpError::Dns => "no response: the host's name could not be resolved".into(),

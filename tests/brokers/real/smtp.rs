@@ -171,7 +171,7 @@ fn a_partly_rejected_email_goes_to_nobody_unless_that_is_allowed() {
 
     let error = post.cancelled(&post.publish(to.clone(), "Hi"));
     assert!(
-        error.contains("nobody got the email") && error.contains("unknown@a.test") && post.emails().is_empty(),
+        error.contains("no recipient got the email") && error.contains("unknown@a.test") && post.emails().is_empty(),
         "{error}"
     );
 

@@ -25,7 +25,7 @@ pub fn try_one(bytes: &[u8]) {
 
     let text = String::from_utf8_lossy(bytes);
     let Refusal { cause, reason } = Refusal::of(400, &text);
-    assert!(reason.starts_with("answered 400 "));
+    assert!(reason.starts_with("responded with 400 "));
     // JSON may spell a letter as an escape.
     assert!(
         cause != Cause::Message || text.contains("Invalid") || text.contains("TooLong") || text.contains('\\'),

@@ -230,7 +230,7 @@ impl Dialer {
             let named = cmd("SENTINEL").arg(("GET-MASTER-ADDR-BY-NAME", name)).query_async(&mut connection).await;
             match named.map_err(|error| self.judge(error))? {
                 Some((host, port)) => Ok(Server { host, port }),
-                None => Err(SendError::Denied(format!("the sentinel knows no primary {name:?}"))),
+                None => Err(SendError::Denied(format!("the sentinel has no primary named {name:?}"))),
             }
         };
         self.route.first(ask).await.map_err(|error| match error {

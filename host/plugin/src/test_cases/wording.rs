@@ -51,6 +51,8 @@ const REWORDED: &[(&str, &str)] = &[
     ("which the settings require", "which the settings ask for"),
     ("invalid response from Redis", "this is not how Redis answers"),
     ("must be in [grants]", "has to stand in [grants]"),
+    ("responded with ", "answered "),
+    ("no recipient got the email", "nobody got the email"),
     ("Redis responded:", "Redis answered:"),
     ("did not respond:", "did not answer:"),
     ("is not a valid method", "is no method"),

@@ -129,7 +129,7 @@ async fn snapshot(session: &mut Session<'_>, longest: Duration) -> Result<Findin
         }
         holders => holders?.pop(),
     };
-    let Some(holder) = holder else { return Ok(Finding::ok(CHECK, "nobody holds one")) };
+    let Some(holder) = holder else { return Ok(Finding::ok(CHECK, "none is open")) };
     let found = format!("the oldest is held {}", holder.told());
     Ok(match holder.age_s > Some(longest.as_secs_f64()) {
         true => {

@@ -107,7 +107,7 @@ async fn announce(connection: &mut Ready, recipients: &[Address], may_skip: bool
     }
     if !rejected.is_empty() && !may_skip {
         let advice = "set partial_delivery = true to send to the other recipients";
-        return Err(SendError::Refused(format!("nobody got the email ({advice}): {reasons}")));
+        return Err(SendError::Refused(format!("no recipient got the email ({advice}): {reasons}")));
     }
     match wire.command("DATA").await.map_err(broken)? {
         reply if reply.code == 354 => Ok((!rejected.is_empty()).then_some(reasons)),

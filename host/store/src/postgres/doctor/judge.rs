@@ -139,7 +139,7 @@ pub(super) fn vacuum(server: &Server, table: &Table, relays: Vacuums) -> Finding
 
 pub(super) fn snapshot(holder: Option<&SnapshotHolder>, sees_all: bool, longest: Duration) -> Finding {
     const CHECK: &str = "snapshot";
-    let Some(holder) = holder else { return Finding::ok(CHECK, "nobody holds one") };
+    let Some(holder) = holder else { return Finding::ok(CHECK, "none is open") };
     let found = format!("the oldest is held {}", holder.told());
     let advice = "end it (select pg_terminate_backend(PID), rollback prepared, end the standby's query, or drop the slot): until then, vacuum cannot remove dead rows";
     match holder.age_s {

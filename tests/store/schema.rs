@@ -45,7 +45,7 @@ async fn a_schema_newer_than_the_binary_is_refused_with_both_versions(store: Tes
     for error in [migrate(&store.options).await.unwrap_err(), check_version(&store.options).await.unwrap_err()] {
         let text = error.to_string();
         assert!(matches!(error, StoreError::Broken(_)), "{text}");
-        assert!(text.contains("version 42") && text.contains("of version 7:"), "{text}");
+        assert!(text.contains("version 42") && text.contains("supports schema 7:"), "{text}");
     }
 }
 

@@ -86,7 +86,7 @@ pub(crate) fn plan(applied: Option<VersionRow>, table: &TableName) -> Result<Mig
     let Some(applied) = applied else { return Ok(Migrated { from: 0, to: VERSION }) };
     if applied.works_with > VERSION {
         return Err(StoreError::Broken(format!(
-            "table {table} has schema version {}, which works with binaries of version {} and later; this binary is of version {VERSION}: use a newer outboxd",
+            "table {table} has schema version {}, which needs a binary that supports schema {} or later; this one supports schema {VERSION}: use a newer outboxd",
             applied.version, applied.works_with
         )));
     }

@@ -66,6 +66,7 @@ fn run(seed: u64, sweep_takes: Duration) -> f64 {
         let stranded = rows.values().find(|row| now >= row.free_at + row.within);
         assert!(stranded.is_none(), "seed {seed}: {stranded:?} is stranded at {now:?}");
     }
+    assert_eq!(bounds.needs_own_poll(), sweep_takes >= Duration::from_millis(20), "seed {seed}");
     f64::from(sweeps) / f64::from(steps)
 }
 

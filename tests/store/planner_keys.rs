@@ -303,6 +303,8 @@ async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
 #[tokio::test]
 async fn polls_and_claims_skip_the_old_versions_of_a_busy_key() {
     let store = TestStore::postgres().await;
+    // An adopted table may have it.
+    store.execute(r#"alter table outbox alter key type text collate "C""#).await.unwrap();
     let report = TestStore::beside(&store).await;
     report.execute("begin isolation level repeatable read; select 1").await.unwrap();
     let fill = "insert into outbox (topic, key, payload) select 'busy', 'a', '{}' from generate_series(1, 20);
@@ -315,14 +317,14 @@ async fn polls_and_claims_skip_the_old_versions_of_a_busy_key() {
     let mut connection = store.postgres_connection().await;
     plan_as_a_relay(&mut connection).await;
 
-    let since_2020 = "'{1577836800000000}', '{00000000-0000-0000-0000-000000000000}'";
+    let since_2020 = "'{1577836800000000}'";
     for (head, text, arguments) in [
         ("due (text[])", DUE_TOPICS, "'{busy}'"),
         (READ_TURNS_HEAD, READ_TURNS, "'{busy}', 200, 16, true, 2, false"),
         (CLAIM_BY_KEY_HEAD, CLAIM_BY_KEY, "'{busy}', '{1}', 30000, 1048576, 4294967295, 200, 5, '{false}', false"),
     ] {
         prepare(&mut connection, head, text).await;
-        let (cost, plan) = Cost::of(&mut connection, &executes(head, arguments).replace(FROM_START, since_2020)).await;
+        let (cost, plan) = Cost::of(&mut connection, &executes(head, arguments).replace("'{0}'", since_2020)).await;
         // The old versions fill 500 pages.
         assert!(cost.keys_read <= 25.0 && cost.pages <= 250.0, "{head}: {cost:?}\n{plan:#}");
     }
@@ -337,5 +339,6 @@ async fn plan_as_a_relay(connection: &mut PgConnection) {
 
 /// The EXECUTE text of a statement that was prepared with `head`.
 fn executes(head: &str, arguments: &str) -> String {
-    format!("execute {} ({arguments}, {FROM_START})", head.split(' ').next().unwrap_or_default())
+    let free_keys = if head == READ_TURNS_HEAD { ", '{0}'" } else { "" };
+    format!("execute {} ({arguments}, {FROM_START}{free_keys})", head.split(' ').next().unwrap_or_default())
 }

@@ -23,6 +23,7 @@ const FAR_EVERY: (Duration, Duration) = (Duration::from_millis(500), Duration::f
 pub const SWEEP_EVERY_MAX: Duration = Duration::from_secs(30);
 /// Bounds are used only if they save this much.
 const WORTHWHILE: Duration = Duration::from_millis(2);
+const SHARED_POLL_MAX: Duration = Duration::from_millis(10);
 /// A topic gets a bound after this many claimed messages, or sooner if sweeps take this long.
 const BOUNDED_FROM: (u64, Duration) = (1000, Duration::from_millis(100));
 const TOPICS_MAX: usize = 1024;
@@ -99,7 +100,7 @@ struct Topic {
 impl DueBounds {
     /// Returns the next poll.
     pub fn plan(&self, now: Instant) -> Poll {
-        let saved = least(&self.sweeps).saturating_sub(least(&self.near_polls));
+        let saved = self.saved();
         let is_time = self.swept_at.is_none_or(|at| now >= at + (SPACING * saved).min(SWEEP_EVERY_MAX));
         if saved < WORTHWHILE || is_time || self.bounded().next().is_none() {
             return Poll::sweep();
@@ -159,6 +160,15 @@ impl DueBounds {
             topic.claimed += u64::from(count);
             topic.was_offered |= takes_any;
         }
+    }
+
+    /// Returns whether a poll that several outboxes share, which knows no bounds, would delay the others.
+    pub fn needs_own_poll(&self) -> bool {
+        self.saved() >= SHARED_POLL_MAX && self.bounded().next().is_some()
+    }
+
+    fn saved(&self) -> Duration {
+        least(&self.sweeps).saturating_sub(least(&self.near_polls))
     }
 
     fn bounded(&self) -> impl Iterator<Item = (&Arc<str>, &Topic)> {

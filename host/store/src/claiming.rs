@@ -33,6 +33,13 @@ pub(crate) struct ClaimState {
     pub(crate) lookahead: Mutex<Lookahead>,
 }
 
+impl ClaimState {
+    /// Returns where the due messages and the free keys of these lanes begin.
+    pub(crate) fn bounds_of(&self, lanes: &[Lane]) -> Starts {
+        self.bounds.lock().starts(lanes.iter().map(|lane| &lane.topic))
+    }
+}
+
 /// The operations that [`claim`] needs from a database. Each reads a topic's due messages from its start on.
 #[async_trait]
 pub(crate) trait Claims: Sync {
@@ -40,7 +47,7 @@ pub(crate) trait Claims: Sync {
     async fn take(&self, lanes: &[Lane], terms: ClaimTerms, starts: &Starts) -> Result<Vec<Taken>, StoreError>;
 
     /// Gives free slots to waiting messages and holds the other due ones. It finds keys among the due messages of
-    /// `pick`. Returns how many keys changed.
+    /// `pick`, and reads the free keys from [`ClaimState::bounds_of`] on. Returns how many keys changed.
     async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError>;
 
     /// Returns `None` if too few messages are due.
@@ -56,7 +63,7 @@ pub(crate) async fn claim(
     terms: ClaimTerms,
 ) -> Result<(Claimed, Vec<Past>), StoreError> {
     let state = store.state();
-    let starts = state.bounds.lock().starts(lanes.iter().map(|lane| &lane.topic));
+    let starts = state.bounds_of(lanes);
     let by_key = Vec::from_iter(lanes.iter().filter(|lane| is_by_key(lane) && !terms.only_first()));
     let turn = state.lookahead.lock().turn(&by_key);
     let mut claims = match turn {

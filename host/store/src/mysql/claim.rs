@@ -39,9 +39,9 @@ impl Claims for MySql {
     }
 
     async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
-        let (lanes, starts) = (lanes.to_vec(), starts.clone());
+        let (free_from, lanes, starts) = (self.claim_state.bounds_of(lanes), lanes.to_vec(), starts.clone());
         let arranged = self.claims.transact(move |session| {
-            Box::pin(async move { arrange_lanes(session, &lanes, mode, pick, &starts).await })
+            Box::pin(async move { arrange_lanes(session, &lanes, mode, pick, &starts, &free_from).await })
         });
         self.refusals.ignore_refusal(arranged.await)
     }

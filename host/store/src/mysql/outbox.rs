@@ -85,6 +85,9 @@ impl OutboxStore for MySql {
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {
         if let Some(member) = &self.member {
+            if self.claim_state.bounds.lock().needs_own_poll() {
+                member.poll_alone();
+            }
             return member.wait(at_most).await;
         }
         if let Some(probe) = &self.probe {
@@ -169,12 +172,12 @@ impl MySql {
             fill!("?1 ?2", parts, fill!(self.sql.due_topic, topic, start(&self.sql, position), position.due_us))
         };
         let bounded = poll.starts.0.iter().map(|(topic, position)| (topic, *position)).fold(fill!(""), add);
+        let is_unbounded = match poll.starts.0.is_empty() {
+            true => fill!("true"),
+            false => fill!("topic not in (?1)", list(poll.starts.0.keys())),
+        };
         // An idle relay only reads, so nothing else would make it leave a primary that was demoted.
-        let due = fill!(
-            "?1; ?2",
-            fill!(self.sql.require_writable),
-            fill!(self.sql.due_topics, list(poll.starts.0.keys()), bounded)
-        );
+        let due = fill!("?1; ?2", fill!(self.sql.require_writable), fill!(self.sql.due_topics, is_unbounded, bounded));
         let topics = polling::run(&self.claim_state.bounds, poll, self.claims.rows(due)).await?;
         let dead_letter =
             |topic: Vec<u8>| self.claims.change(fill!(self.sql.invalid_topic, topic, invalid_topics::ERROR));

@@ -115,6 +115,7 @@ pub(super) async fn arrange_lanes(
     mode: ArrangeMode,
     pick: Pick,
     starts: &Starts,
+    free_from: &Starts,
 ) -> sqlx::Result<u64> {
     let (sql, mut changed) = (session.sql, 0);
     for lane in lanes {
@@ -130,7 +131,8 @@ pub(super) async fn arrange_lanes(
         if !new.is_empty() {
             session.queue(fill!(sql.add_keys, list(new.iter().map(|key| fill!("(?1, ?2)", lane.topic, key)))));
         }
-        let free = fill!(sql.free_keys, lane.topic, keys_max(lanes).min(FREE_KEYS_MAX), starts.of(&lane.topic).due_us);
+        let free =
+            fill!(sql.free_keys, lane.topic, keys_max(lanes).min(FREE_KEYS_MAX), free_from.of(&lane.topic).due_us);
         asked.keys.extend(session.column::<Name>(free).await?);
         changed += arrange_keys(session, lane.topic.as_bytes(), lanes, mode, pick, asked).await?;
     }

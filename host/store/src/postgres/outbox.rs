@@ -101,6 +101,9 @@ impl OutboxStore for Postgres {
             listener.asleep(at_most);
         }
         if let Some(member) = &self.member {
+            if self.claim_state.bounds.lock().needs_own_poll() {
+                member.poll_alone();
+            }
             return member.wait(at_most).await;
         }
         self.signal.wait(at_most).await

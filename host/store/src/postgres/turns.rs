@@ -58,13 +58,15 @@ impl Postgres {
         starts: &Starts,
     ) -> Result<Vec<KeyRow>, StoreError> {
         let (topics, due_us, ids) = start_columns(lanes.iter().map(|lane| &lane.topic), starts);
+        let (_, free_us, _) = start_columns(lanes.iter().map(|lane| &lane.topic), &self.claim_state.bounds_of(lanes));
         let (window, keys, per_key) = (window(lanes, mode), keys_max(lanes), per_key_max(lanes));
         let (sql, prepared) = (AssertSqlSafe(self.sql.read_turns.clone()), self.prepared);
         self.claims
             .run(move |connection| {
                 let query = sqlx::query_as(sql).persistent(prepared).bind(topics).bind(window).bind(keys);
                 let query = query.bind(mode == ArrangeMode::Idle).bind(per_key);
-                Box::pin(query.bind(pick == Pick::FirstAttempts).bind(due_us).bind(ids).fetch_all(connection))
+                let query = query.bind(pick == Pick::FirstAttempts).bind(due_us).bind(ids);
+                Box::pin(query.bind(free_us).fetch_all(connection))
             })
             .await
     }

@@ -89,6 +89,12 @@ impl Member {
         self.signal.wait(if is_polled { at_most } else { at_most.min(self.poll_interval) }).await
     }
 
+    /// Keeps the outbox out of the shared poll for its next wait.
+    pub(crate) fn poll_alone(&self) {
+        let mut state = self.state.lock();
+        state.excluded_until = state.excluded_until.max(Some(Instant::now() + self.poll_interval));
+    }
+
     fn found(&self, mark: Option<i64>) {
         if mark.is_some_and(|mark| self.state.lock().wakes(mark, Instant::now(), self.poll_interval)) {
             self.signal.nudge();

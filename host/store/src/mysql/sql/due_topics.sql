@@ -1,5 +1,5 @@
--- Each topic's first unfinished message and first free key, as polling.rs reads them: ?1 topics that are left to ?2, which is
--- one due_topic.sql for each. "distinct" jumps from topic to topic in the index.
+-- Each topic's first unfinished message and first free key, as polling.rs reads them: ?1 whether a topic is read from its start,
+-- ?2 one due_topic.sql for each other topic. "distinct" jumps from topic to topic in the index.
 select
     oldest.topic,
     timestampdiff(microsecond, '1970-01-01', oldest.since) as due_us,
@@ -8,28 +8,28 @@ select
     (select c.paused_at from {control} as c where c.topic = oldest.topic and c.`key` = '') is not null as is_paused
 from (
     select m.topic, m.available_at as since, m.id
-    from (select distinct topic from {table} force index (due)) as t
-    straight_join {table} as m force index (primary) on m.id = if(t.topic in (?1), null, (
+    from (select distinct topic from {table} force index (due) where ?1) as t
+    straight_join {table} as m force index (primary) on m.id = (
         select o.id
         from {table} as o force index (due)
         where o.topic = t.topic
             and o.phase = _binary 'live'
         order by o.topic, o.phase, o.available_at, o.id
         limit 1
-    ))
+    )
     ?2
     union all
     select f.topic, f.since, null
     from (
-        select t.topic, if(t.topic in (?1), null, (
+        select t.topic, (
             select k.free_at
             from {keys} as k force index (free)
             where k.topic = t.topic
                 and k.is_free = 1
             order by k.topic, k.is_free, k.free_at
             limit 1
-        )) as since
-        from (select distinct topic from {keys} force index (primary)) as t
+        ) as since
+        from (select distinct topic from {keys} force index (primary) where ?1) as t
     ) as f
     where f.since is not null
     union all

@@ -1,7 +1,8 @@
 -- The keys of these topics that have something due or are free, each beside the messages that tell whose turn it is: $1
 -- topics, $2 due messages to look at per topic, $3 free keys per topic, $4 whether to read keys whose turn a message
--- has, $5 held messages per key, $6 whether only first attempts count as due, $7 and $8 the position to start at. Keys that
--- are missing for due messages are added; their rows have no place yet, and the next statement sees them.
+-- has, $5 held messages per key, $6 whether only first attempts count as due, $7 and $8 the position to start at, $9
+-- the time from which free keys are read. Keys that are missing for due messages are added; their rows have no place
+-- yet, and the next statement sees them.
 --
 -- Each key and message is looked up by itself: the planner expects one or two rows in each of these lists, and would
 -- otherwise join all of them with each other.
@@ -43,8 +44,8 @@ asked as materialized (
     from due
     where due.place is not null
     union
-    select lane.number, free.*
-    from lane
+    select lane.number - 1, free.*
+    from unnest($1::text[], $9::bigint[]) with ordinality as lane (topic, due_us, number)
     cross join lateral (
         select l.ctid::text, l.xmin::text, l.topic, l.key, l.head, l.turns, 0, l.failures
         from {keys} as l

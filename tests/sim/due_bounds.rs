@@ -82,3 +82,17 @@ fn late_old_and_locked_messages_are_never_stranded_and_slow_sweeps_are_rare() {
 fn while_sweeps_are_cheap_every_poll_is_one() {
     assert_eq!(run(0, Duration::from_micros(500)), 1.0);
 }
+
+#[test]
+fn a_relay_that_starts_among_dead_entries_soon_claims_behind_them() {
+    let (mut bounds, topic, began): (_, Arc<str>, _) = (DueBounds::default(), "orders".into(), Instant::now());
+    let oldest = Starts([(topic.clone(), Position { due_us: EPOCH_US, id: MessageId(Uuid::nil()) })].into());
+
+    for _ in 0..4 {
+        let polled = Polled { oldest: &oldest, now_us: micros(SECOND), began, took: Duration::from_millis(40) };
+        bounds.polled(&bounds.plan(began), polled);
+        bounds.claimed(&topic, 16, false);
+    }
+
+    assert_eq!(bounds.starts([&topic].into_iter()), oldest);
+}

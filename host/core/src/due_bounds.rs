@@ -24,8 +24,9 @@ pub const SWEEP_EVERY_MAX: Duration = Duration::from_secs(30);
 /// Bounds are used only if they save this much.
 const WORTHWHILE: Duration = Duration::from_millis(2);
 const SHARED_POLL_MAX: Duration = Duration::from_millis(10);
-/// A topic gets a bound after this many claimed messages, or sooner if sweeps take this long.
-const BOUNDED_FROM: (u64, Duration) = (1000, Duration::from_millis(100));
+/// A topic gets a bound after this many claimed messages if that is just worthwhile, and sooner the slower sweeps are. A relay
+/// may start when the dead entries have already piled up.
+const BOUNDED_FROM: u32 = 1000;
 const TOPICS_MAX: usize = 1024;
 
 /// The position at which each topic is read. A topic without one is read from its start.
@@ -89,7 +90,7 @@ pub struct DueBounds {
 
 #[derive(Debug)]
 struct Topic {
-    claimed: u64,
+    claimed: u32,
     start: Position,
     /// The database's time at the last poll that was at least near, and at least far.
     seen_us: [i64; 2],
@@ -147,7 +148,7 @@ impl DueBounds {
     pub fn claimed(&mut self, name: &Arc<str>, count: u32, takes_any: bool) {
         if !self.topics.contains_key(name) {
             if self.topics.len() >= TOPICS_MAX {
-                self.topics.retain(|_, topic| topic.claimed >= BOUNDED_FROM.0);
+                self.topics.retain(|_, topic| topic.claimed >= BOUNDED_FROM);
             }
             if count > 0 && self.topics.len() < TOPICS_MAX {
                 self.topics.insert(
@@ -157,7 +158,7 @@ impl DueBounds {
             }
         }
         if let Some(topic) = self.topics.get_mut(name) {
-            topic.claimed += u64::from(count);
+            topic.claimed = BOUNDED_FROM.min(topic.claimed.saturating_add(count));
             topic.was_offered |= takes_any;
         }
     }
@@ -176,7 +177,7 @@ impl DueBounds {
     }
 
     fn is_bounded(&self, topic: &Topic) -> bool {
-        least(&self.sweeps) >= if topic.claimed >= BOUNDED_FROM.0 { WORTHWHILE } else { BOUNDED_FROM.1 }
+        least(&self.sweeps) * topic.claimed >= WORTHWHILE * BOUNDED_FROM
     }
 }
 

@@ -68,7 +68,10 @@ pub fn receipts(answer: &Answer, sent: &[&Outgoing<'_>]) -> Receipts {
 
 fn compare_checksum(receipt: &Value, sent: &str) -> Result<(), Refusal> {
     if receipt["MD5OfMessageBody"] != md5(sent) {
-        return Err(Refusal { cause: Cause::Other, reason: "responded with 200 with the checksum of another body".into() });
+        return Err(Refusal {
+            cause: Cause::Other,
+            reason: "responded with 200 with the checksum of another body".into(),
+        });
     }
     Ok(())
 }

@@ -134,7 +134,7 @@ async fn a_slow_target_gets_the_most_calls_within_seconds_even_with_bad_payloads
         let seen = automatic(kind, 6).await;
 
         assert!(seen.busy > 0.8 * CONCURRENCY_MAX as f64, "{kind:?}: {seen:?}");
-        assert_eq!((seen.limit, seen.restraint), (CONCURRENCY_MAX, Restraint::Maximum));
+        assert_eq!((seen.limit, seen.restraint), (CONCURRENCY_MAX, Restraint::Maximum), "{kind:?}");
     }
 }
 

@@ -121,8 +121,8 @@ fn a_target_breaks_a_relay_is_killed_the_binary_is_upgraded_and_nothing_is_lost(
     }
     let seen = run(&stage, "outboxd stats", &[]);
     // A message whose last attempt was lost with the killed relay has another error.
-    let told = ["the shop is closed", "attempts have been used"].map(|text| seen.matches(text).count());
-    assert!(told.iter().sum::<usize>() > 30, "{seen}");
+    let occurrences = ["the shop is closed", "attempts have been used"].map(|text| seen.matches(text).count());
+    assert!(occurrences.iter().sum::<usize>() > 30, "{seen}");
 
     // The target works again, and the dead letters are redriven.
     receiver.answer(|_| Answer::status(200));

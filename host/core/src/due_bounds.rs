@@ -23,6 +23,7 @@ const FAR_EVERY: (Duration, Duration) = (Duration::from_millis(500), Duration::f
 pub const SWEEP_EVERY_MAX: Duration = Duration::from_secs(30);
 /// Bounds are used only if they save this much.
 const WORTHWHILE: Duration = Duration::from_millis(2);
+/// An outbox leaves the shared poll if bounds save it this much.
 const SHARED_POLL_MAX: Duration = Duration::from_millis(10);
 /// A topic gets a bound after this many claimed messages if that is just worthwhile, and sooner the slower sweeps are. A relay
 /// may start when the dead entries have already piled up.

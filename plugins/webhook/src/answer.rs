@@ -166,12 +166,12 @@ mod tests {
 
     #[test]
     fn the_error_quotes_status_and_answer_on_one_line() {
-        let body = "database\r\n\tis \0 away".as_bytes();
+        let body = "database\r\n\tis \0 down".as_bytes();
         let answer = Answer { status: 500, headers: &[], body };
 
         let verdict = verdict(&answer, On4xx::Cancel, SystemTime::UNIX_EPOCH);
 
-        assert_eq!(verdict, Verdict::Retry { reason: "responded with 500: database is away".into(), after_ms: None });
+        assert_eq!(verdict, Verdict::Retry { reason: "responded with 500: database is down".into(), after_ms: None });
     }
 
     #[test]

@@ -39,6 +39,19 @@ fn the_globals_follow_the_standards() {
 }
 
 #[test]
+fn large_collections_of_numbers_and_short_strings_fit_into_the_cpu_limit() {
+    let source = "export function handle() {
+        const numbers = Array.from({ length: 45_000 }, (_, number) => number);
+        const words = numbers.map((number) => number.toString(36));
+        const sizes = [new Set(numbers).size, new Set(words).size, Object.keys(Object.groupBy(words, String)).length];
+        if (sizes.some((size) => size !== numbers.length)) throw new Error(`${sizes}`);
+    }";
+    let stage = install("orders.js", source, "");
+
+    assert_eq!(invoke(&stage, "orders.js", ""), "success: ");
+}
+
+#[test]
 fn typescript_behaves_as_with_tsc() {
     let stage = install("orders.ts", include_str!("engine/types.ts"), "");
 

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::ffi::{c_int, c_void};
 
 use rquickjs::{Object, Result};
+use sha2::{Digest as _, Sha256};
 
 use crate::bindings::wasi::cli::{exit, stderr};
 use crate::bindings::wasi::clocks::{monotonic_clock, wall_clock};
@@ -64,10 +65,13 @@ extern "C" fn engine_clock_gettime(_clock: *const c_void, time: &mut Time) -> c_
     0
 }
 
-/// QuickJS seeds its hash tables with this, once. The snapshot is public, so a random seed would protect nothing.
+/// QuickJS seeds its hash functions with this, once. The snapshot is public, so a random seed would protect nothing. The bytes
+/// must still look random: the functions multiply by them, and with zeros whole families of keys get the same hash.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn engine_getentropy(buffer: *mut u8, length: usize) -> c_int {
-    // SAFETY: the caller passes a buffer of this length.
-    unsafe { buffer.write_bytes(0, length) };
+    for (at, byte) in (0..length).zip((0_u8..).flat_map(|block| Sha256::digest([block]))) {
+        // SAFETY: the caller passes a buffer of this length.
+        unsafe { buffer.add(at).write(byte) };
+    }
     0
 }

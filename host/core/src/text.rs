@@ -6,6 +6,9 @@ use std::borrow::Cow;
 /// boundary. Otherwise an error message could make a settle fail, forge a log line or control a terminal.
 pub fn safe_text(text: &str, bytes_max: usize) -> String {
     const CUT: &str = "…";
+    if text.len() + CUT.len() <= bytes_max && text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        return text.into();
+    }
     let mut safe = String::with_capacity(text.len().min(bytes_max));
     for char in text.chars().filter(|&char| char != '\0') {
         let start = safe.len();

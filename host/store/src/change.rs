@@ -178,7 +178,7 @@ impl Change {
     fn in_order(settlements: &[Settlement], on_delivered: OnDelivered, notes: &Notes) -> Vec<Self> {
         let mut changes: Vec<_> =
             settlements.iter().map(|settlement| Change::new(settlement, on_delivered, notes)).collect();
-        changes.sort_by_key(|change| change.id);
+        changes.sort_by_cached_key(|change| change.id);
         changes
     }
 }

@@ -17,6 +17,8 @@ use crate::call::gateway::Transport;
 
 pub(super) const OPEN: &str = "{{secret:";
 const CLOSE: &str = "}}";
+/// How a percent-encoded brace begins.
+pub(super) const ESCAPED_BRACE: &str = "%7";
 
 /// A segment of a string: one placeholder, or literal text.
 #[derive(Debug, PartialEq, Eq)]
@@ -53,7 +55,7 @@ fn split<'a>(text: &'a str, open: &str, close: &str) -> Option<Vec<Piece<'a>>> {
 /// Returns whether the text contains `wanted`, as it is or percent-encoded.
 pub(super) fn mentions(text: &[u8], wanted: &str) -> bool {
     let contains = |text: &[u8]| memmem::find(text, wanted.as_bytes()).is_some();
-    let has_escaped_brace = || memmem::find(text, b"%7").is_some();
+    let has_escaped_brace = || memmem::find(text, ESCAPED_BRACE.as_bytes()).is_some();
     contains(text) || (has_escaped_brace() && contains(&percent::decoded(&String::from_utf8_lossy(text))))
 }
 

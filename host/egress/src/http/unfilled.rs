@@ -5,6 +5,7 @@
 use std::io::Read as _;
 use std::sync::LazyLock;
 
+use aho_corasick::AhoCorasick;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use flate2::read::{MultiGzDecoder, ZlibDecoder};
@@ -13,7 +14,7 @@ use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap};
 use memchr::memmem;
 
 use super::body::{RequestBody, full, whole};
-use super::placeholders::{OPEN, Piece, literal, mentions};
+use super::placeholders::{ESCAPED_BRACE, OPEN, Piece, literal, mentions};
 use crate::call::budget::CallEgress;
 use crate::call::error::EgressError;
 
@@ -116,7 +117,11 @@ impl CallEgress {
 
     /// Returns the first secret whose placeholder is in the text.
     fn unfilled_secret(&self, text: &[u8]) -> Option<String> {
-        static OPEN_IN_BASE64: LazyLock<Vec<String>> = LazyLock::new(|| in_base64(OPEN));
+        /// The start of `{{secret:NAME}}` in each encoding. One search for all of them rules out most texts.
+        static OPENINGS: LazyLock<AhoCorasick> = LazyLock::new(|| {
+            AhoCorasick::new([OPEN.into(), ESCAPED_BRACE.into()].into_iter().chain(in_base64(OPEN)))
+                .expect("few and short")
+        });
         if !self.may_have_placeholders() {
             return None;
         }
@@ -128,7 +133,7 @@ impl CallEgress {
                 || granted.find(|name| is_in_text(&format!("{marker}{name}{marker}"))).map_or("NAME", String::as_str);
             return is_in_text(marker).then(name).map(str::to_owned);
         }
-        if !mentions(text, OPEN) && !OPEN_IN_BASE64.iter().any(contains) {
+        if !OPENINGS.is_match(text) {
             return None;
         }
         // What the message contains is just data.

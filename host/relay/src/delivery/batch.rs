@@ -65,19 +65,11 @@ pub struct Batch {
 }
 
 impl Batch {
-    pub fn of(ready: Vec<PendingResult>, statement: Statement) -> Batch {
-        let mut batch = Batch::new(statement, false);
-        for PendingResult { settlement, note, holds, .. } in ready {
-            batch.push(settlement, note, holds);
-        }
-        batch
-    }
-
-    fn new(statement: Statement, may_be_written: bool) -> Batch {
+    pub fn new(statement: Statement, may_be_written: bool) -> Batch {
         Batch { statement, settlements: Vec::new(), holds: Vec::new(), notes: Notes::new(), may_be_written }
     }
 
-    fn push(&mut self, settlement: Settlement, note: Option<Note>, holds: Holds) {
+    pub fn push(&mut self, settlement: Settlement, note: Option<Note>, holds: Holds) {
         self.notes.extend(note.map(|note| (settlement.id, note)));
         self.settlements.push(settlement);
         self.holds.push(holds);

@@ -150,21 +150,12 @@ impl Batcher {
             }
             self.queued.fetch_sub(ready.len(), Relaxed);
             while !ready.is_empty() {
-                let (batch, later) = split_duplicates(std::mem::take(&mut ready));
-                let (released, settled) = batch.into_iter().partition::<Vec<PendingResult>, _>(|ready| {
-                    matches!(ready.settlement.transition, Transition::Released { .. })
-                });
-                // Follow-ups go in a separate batch, because they need the insert privilege and may be rejected.
-                let (publishing, plain) = settled.into_iter().partition(PendingResult::publishes);
-                let batches =
-                    [(plain, Statement::Settle), (publishing, Statement::Settle), (released, Statement::Release)];
-                for (results, statement) in batches {
-                    if let Some(locked) = writer.write(Batch::of(results, statement)).await {
+                for batch in take_batches(&mut ready) {
+                    if let Some(locked) = writer.write(batch).await {
                         // The receiver outlives this loop.
                         let _ = deferred.send(locked);
                     }
                 }
-                ready = later;
             }
         }
     }
@@ -184,11 +175,23 @@ fn should_linger(ready: &[PendingResult]) -> bool {
     ready.len() >= BUSY && ready.iter().all(|one| ready.len() < one.flush_at)
 }
 
-/// Splits off repeated results of the same message. A relay that stalled past its lease may have claimed a message
-/// twice, and a statement can settle each message only once.
-fn split_duplicates(ready: Vec<PendingResult>) -> (Vec<PendingResult>, Vec<PendingResult>) {
+/// Sorts the results into one batch per statement, and leaves repeated results of the same message in `ready`. A relay that
+/// stalled past its lease may have claimed a message twice, and a statement can settle each message only once.
+fn take_batches(ready: &mut Vec<PendingResult>) -> [Batch; 3] {
     let mut seen = HashSet::with_capacity(ready.len());
-    ready.into_iter().partition(|ready| seen.insert(ready.settlement.id))
+    let [mut plain, mut publishing, mut released] =
+        [Statement::Settle, Statement::Settle, Statement::Release].map(|statement| Batch::new(statement, false));
+    plain.settlements.reserve(ready.len());
+    for result in ready.extract_if(.., |result| seen.insert(result.settlement.id)) {
+        let batch = match result.settlement.transition {
+            Transition::Released { .. } => &mut released,
+            // Follow-ups go in a separate batch, because they need the insert privilege and may be rejected.
+            _ if result.publishes() => &mut publishing,
+            _ => &mut plain,
+        };
+        batch.push(result.settlement, result.note, result.holds);
+    }
+    [plain, publishing, released]
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use crate::faults::Kind;
 use crate::other_language::OtherLanguage;
 use crate::producer::{Producer, Records};
 use crate::seed::Seed;
-use crate::stage::{LEASE_DEFAULT, Stage, is_release, lease};
+use crate::stage::{LEASE_DEFAULT, Stage, lease};
 use crate::truth;
 use crate::verdict::{Cause, Verdict};
 
@@ -190,7 +190,7 @@ impl Round {
     /// that has missed one gets one more round.
     pub fn repeat(suite: &'static str, run_round: impl Fn(Seed) -> Round) {
         let lease = (lease() != LEASE_DEFAULT).then(|| format!(" lease {}ms", lease().as_millis()));
-        let build = if is_release() { " release build" } else { "" };
+        let build = if outboxd_test_support::is_release() { " release build" } else { "" };
         let mut entry = Entry::begin(&format!("{suite}{build}{}", lease.unwrap_or_default()));
         let first = Seed::of_run();
         let (mut seed, mut unseen, mut is_last) = (first, None::<Vec<Rare>>, false);

@@ -83,16 +83,8 @@ pub struct Build {
 
 impl Build {
     pub fn of_today() -> Build {
-        let tested = Path::new(env!("CARGO_BIN_EXE_outboxd"));
-        let program = if is_release() { tested.with_file_name("../release/outboxd") } else { tested.into() };
-        assert!(program.exists(), "{program:?} is missing: run `cargo build --release`");
-        Build { program, webhook: guests::plugin("webhook") }
+        Build { program: outboxd_test_support::binary(), webhook: guests::plugin("webhook") }
     }
-}
-
-/// Tells whether `OUTBOXD_CHAOS_RELEASE` asks for the release build. It starts sooner, so more kills meet a relay at work.
-pub fn is_release() -> bool {
-    std::env::var_os("OUTBOXD_CHAOS_RELEASE").is_some()
 }
 
 /// The folder, the database and the target of one run.

@@ -33,10 +33,18 @@ pub fn repository() -> PathBuf {
     root.expect("a package of the repository").to_path_buf()
 }
 
-/// The `outboxd` binary that Cargo has built with the running test.
+/// Tells whether `OUTBOXD_CHAOS_RELEASE` asks for the release build.
+pub fn is_release() -> bool {
+    std::env::var_os("OUTBOXD_CHAOS_RELEASE").is_some()
+}
+
+/// The `outboxd` binary that Cargo has built with the running test, unless [`is_release`].
 pub fn binary() -> PathBuf {
     let test = std::env::current_exe().expect("the path of this test");
-    test.ancestors().nth(2).expect("tests are in PROFILE/deps").join("outboxd")
+    let profile = test.ancestors().nth(2).expect("tests are in PROFILE/deps");
+    let binary = if is_release() { profile.with_file_name("release") } else { profile.into() }.join("outboxd");
+    assert!(!is_release() || binary.exists(), "{binary:?} is missing: run `cargo build --release`");
+    binary
 }
 
 /// Polls `condition` until it holds, and returns whether it did within `at_most`.

@@ -302,7 +302,8 @@ pub async fn sell_large(url: &str, count: usize, bytes: usize) -> Vec<Uuid> {
         Market::insert_order(&mut transaction, *id).await.expect("the order");
     }
     transaction.commit().await.expect("commit");
-    connection.close().await.expect("close");
+    // MySQL may hang up before TLS has been shut down.
+    let _ = connection.close().await;
     ids
 }
 
@@ -315,6 +316,7 @@ pub async fn sell_at_once<DB: Market>(url: &str, count: usize) -> Vec<Uuid> {
         ids.push(order::<DB>(&mut transaction, Language::Rust, &Place::default()).await.expect("publish"));
     }
     transaction.commit().await.expect("commit");
-    connection.close().await.expect("close");
+    // MySQL may hang up before TLS has been shut down.
+    let _ = connection.close().await;
     ids
 }

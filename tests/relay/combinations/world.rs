@@ -417,7 +417,8 @@ async fn transact<DB: OutboxDatabase>(url: &str, write: &Write<'_>) -> Result<(O
         Write::CancelId(id) => (None, outboxd_client::cancel_id(&mut open, &outbox, *id).await?.in_flight),
     };
     open.commit().await?;
-    connection.close().await?;
+    // MySQL may hang up before TLS has been shut down.
+    let _ = connection.close().await;
     Ok(result)
 }
 

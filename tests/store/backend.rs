@@ -198,6 +198,17 @@ impl TestStore {
         }
     }
 
+    /// Empties the outbox, and opens it as a relay that remembers no earlier claim.
+    pub async fn start_afresh(&mut self) {
+        if matches!(self.backend, Backend::Memory(_)) {
+            *self = Self::memory_with(self.options.clone()).await;
+        } else {
+            self.clear().await;
+            let store = self.another().await;
+            (self.outbox, self.admin) = (store.outbox, store.admin);
+        }
+    }
+
     /// Opens another producer on the same database.
     pub async fn beside(store: &TestStore) -> Self {
         let options = store.options.clone();

@@ -57,10 +57,20 @@ impl Run {
     }
 
     async fn begin(&mut self) {
-        self.store.clear().await;
+        self.store.start_afresh().await;
         self.messages.clear();
         self.leases.clear();
         self.orders = ORDERS;
+        // Only every 17th claim of a busy relay arranges keys, and a sequence has fewer.
+        for _ in 0..12 {
+            self.claim_empty_topic().await;
+        }
+    }
+
+    /// Makes the store forget a backlog. Otherwise a timer would decide which claim takes the newest messages first.
+    async fn claim_empty_topic(&self) {
+        let lane = Lane { idle: 0, ..Lane::new("empty", 1, ORDERS[1]) };
+        self.store.outbox.claim(&[lane], minutes(1), 0).await.expect("claim");
     }
 
     /// Performs an operation and answers the store's result, with numbers that all stores share.
@@ -111,6 +121,7 @@ impl Run {
                 let lanes: BTreeMap<_, _> = lanes.iter().copied().collect();
                 let lanes: Vec<_> = lanes.into_iter().map(|(topic, slots)| self.lane(topic, slots, *idle)).collect();
                 let claimed = outbox.claim(&lanes, minutes(*lease), *lapses_max).await.expect("claim");
+                self.claim_empty_topic().await;
                 let mut told = Vec::new();
                 for claim in claimed.claims {
                     let message = self.number(claim.message.id);

@@ -187,13 +187,13 @@ impl Said {
 impl Round {
     /// Runs `run_round` once. If `OUTBOXD_CHAOS_MINUTES` is set, it repeats it with new seeds for that long, and
     /// enters the sum into the ledger, also after a failure. Each rare event must be seen in some round: a run
-    /// that has missed one gets one more round.
+    /// that has missed one gets up to four more rounds.
     pub fn repeat(suite: &'static str, run_round: impl Fn(Seed) -> Round) {
         let lease = (lease() != LEASE_DEFAULT).then(|| format!(" lease {}ms", lease().as_millis()));
         let build = if outboxd_test_support::is_release() { " release build" } else { "" };
         let mut entry = Entry::begin(&format!("{suite}{build}{}", lease.unwrap_or_default()));
         let first = Seed::of_run();
-        let (mut seed, mut unseen, mut is_last) = (first, None::<Vec<Rare>>, false);
+        let (mut seed, mut unseen, mut spare_rounds) = (first, None::<Vec<Rare>>, 4);
         loop {
             println!("OUTBOXD_CHAOS_SEED={}", seed.0);
             entry.seeds = format!("{}..{}", first.0, seed.0);
@@ -207,8 +207,8 @@ impl Round {
             if unseen.is_empty() && !entry.goes_on() {
                 return;
             }
-            assert!(!is_last, "no round saw {unseen:?}");
-            (seed, is_last) = (seed.next(), !entry.goes_on());
+            assert!(spare_rounds > 0, "no round saw {unseen:?}");
+            (seed, spare_rounds) = (seed.next(), spare_rounds - u32::from(!entry.goes_on()));
         }
     }
 

@@ -118,6 +118,8 @@ fn each_alert_fires_when_its_condition_happens_and_not_before() {
     std::fs::write(stage.plugins().join("hooks.toml"), hooks).unwrap();
     let main = relay(&stage);
     prometheus.scrape(&[&main]);
+    // Prometheus takes up to five seconds to notice a target, which the shortened rules read as minutes without a relay.
+    assert!(wait_for(PATIENCE, || get(&prometheus.address, "/api/v1/targets").contains(r#""health":"up""#)));
     let publish = |topic: &str, key: &str, payload: &str| {
         stage.outboxd(&["publish", topic, "--key", key, "--payload", payload]).ok().trim().to_owned()
     };

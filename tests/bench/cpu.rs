@@ -35,6 +35,20 @@ pub fn of_process(pid: i32) -> Duration {
     Duration::from_nanos(stat.split(' ').next().and_then(|nanos| nanos.parse().ok()).unwrap_or(0))
 }
 
+/// The CPU time of a process and its children, including those that have ended, as PostgreSQL's connections do.
+pub fn with_children(pid: u32) -> Duration {
+    /// The unit of the times in `/proc/PID/stat`.
+    const TICK: Duration = Duration::from_millis(10);
+    let ticks = |entry: std::fs::DirEntry| {
+        let (own, stat) = (entry.file_name().to_str()?.parse::<u32>().ok()?, entry.path().join("stat"));
+        let stat = std::fs::read_to_string(stat).ok()?;
+        // After the name come the state, the parent, and from the twelfth field on the four times.
+        let fields: Vec<u32> = stat.rsplit_once(") ")?.1.split(' ').map(|field| field.parse().unwrap_or(0)).collect();
+        (own == pid || fields[1] == pid).then(|| fields[11..15].iter().sum::<u32>())
+    };
+    TICK * std::fs::read_dir("/proc").expect("Linux").flatten().filter_map(ticks).sum::<u32>()
+}
+
 pub fn micros(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1e6
 }

@@ -68,7 +68,8 @@ fn python(folder: &Path, programs: &Path, rounds: usize) -> Vec<f64> {
         let handler =
             format!("from outboxd import json_of\n\ndef handle(message):\n    assert json_of(message) == {round}\n");
         fs::write(folder.join("in-python/app.py"), handler).expect("written");
-        run(Command::new(folder.join("in-python/build")).env("PATH", &path).env("OUTBOXD_DEV", "1"));
+        let mut build = Command::new(folder.join("in-python/build"));
+        run(build.env("PATH", &path).env("OUTBOXD", env!("CARGO_BIN_EXE_outboxd")).env("OUTBOXD_DEV", "1"));
         run(cli(folder).args(["plugin", "invoke", "in-python/in-python.wasm", "--payload", &round.to_string()]));
         saved.elapsed().as_secs_f64()
     };

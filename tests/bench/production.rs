@@ -21,6 +21,7 @@ const STEADY_RATE: u64 = 200;
 struct Shop {
     outbox: Outbox,
     target: Target,
+    server_pid: u32,
 }
 
 /// The folder must outlive the relay.
@@ -28,7 +29,11 @@ struct Running(RelayProcess, #[expect(dead_code)] Project);
 
 impl Shop {
     async fn open(stage: &Stage) -> Shop {
-        Shop { outbox: stage.postgres(OnDelivered::Keep).await, target: Target::start() }
+        Shop {
+            outbox: stage.postgres(OnDelivered::Keep).await,
+            target: Target::start(),
+            server_pid: stage.postgres.pid(),
+        }
     }
 
     /// Starts a relay for `topic`. `behavior` is added to the query of the target's URL, and `more` to the manifest.
@@ -73,7 +78,7 @@ impl Shop {
     /// Returns the CPU time that the server needs for a steady stream.
     async fn steady_cpu(&self, seconds: u64) -> f64 {
         let (mut producer, mut tick) = (self.outbox.connection().await, interval(Duration::from_millis(20)));
-        let before = cpu::of_server(&self.outbox).await;
+        let before = cpu::with_children(self.server_pid);
         for _ in 0..50 * seconds {
             tick.tick().await;
             sqlx::raw_sql(sqlx::AssertSqlSafe(insert(STEADY_RATE / 50)))
@@ -82,7 +87,7 @@ impl Shop {
                 .expect("published");
         }
         self.wait_for(STEADY_RATE * seconds).await;
-        cpu::of_server(&self.outbox).await.saturating_sub(before).as_secs_f64()
+        cpu::with_children(self.server_pid).saturating_sub(before).as_secs_f64()
     }
 }
 

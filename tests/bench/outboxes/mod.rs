@@ -11,8 +11,9 @@ use std::time::{Duration, Instant};
 use outboxd_test_support::postgres::TestPostgres;
 use tokio::time::sleep;
 
-use self::process::{RelayProcess, cpu_with_children};
+use self::process::RelayProcess;
 use self::tenants::Tenants;
+use crate::cpu;
 use crate::drain::ratio;
 use crate::report::{Report, percentile};
 use crate::stage::Stage;
@@ -59,7 +60,7 @@ async fn idle(
     // The start's connections and maintenance end by then.
     sleep(Duration::from_secs(6 * seconds)).await;
 
-    let cpu = || [cpu_with_children(relay.id()), cpu_with_children(server.pid())];
+    let cpu = || [cpu::with_children(relay.id()), cpu::with_children(server.pid())];
     let (before, since) = (cpu(), Instant::now());
     let connections = tenants::connections_max(server, Duration::from_secs(9 * seconds)).await;
     let (after, elapsed) = (cpu(), since.elapsed());
@@ -88,11 +89,11 @@ pub async fn spread(stage: &Stage, report: &mut Report, messages: u64, rounds: u
         for (index, tenants) in both.iter().enumerate() {
             tenants.fill(messages / tenants.count() as u64).await;
             stage.postgres.execute("checkpoint");
-            let before = cpu_with_children(stage.postgres.pid());
+            let before = cpu::with_children(stage.postgres.pid());
             let _relay = RelayProcess::start(&tenants.configuration("tenants"));
             tenants.delivered().await;
-            let cpu = cpu_with_children(stage.postgres.pid()).saturating_sub(before);
-            server_cpu[index].push(crate::cpu::micros(cpu) / messages as f64);
+            let cpu = cpu::with_children(stage.postgres.pid()).saturating_sub(before);
+            server_cpu[index].push(cpu::micros(cpu) / messages as f64);
             rates[index].push(messages as f64 / tenants.delivery_seconds().await);
         }
     }

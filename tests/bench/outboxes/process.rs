@@ -1,8 +1,7 @@
-//! The relay as a child process, and what processes cost.
+//! The relay as a child process.
 
 use std::fs;
 use std::process::{Child, Command};
-use std::time::Duration;
 
 use outboxd_test_support::process::Starter;
 use tempfile::TempDir;
@@ -48,18 +47,4 @@ impl Drop for RelayProcess {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
-}
-
-/// The CPU time of a process and its children, including those that have ended, as PostgreSQL's connections do.
-pub fn cpu_with_children(pid: u32) -> Duration {
-    /// The unit of the times in `/proc/PID/stat`.
-    const TICK: Duration = Duration::from_millis(10);
-    let ticks = |entry: fs::DirEntry| {
-        let (own, stat) = (entry.file_name().to_str()?.parse::<u32>().ok()?, entry.path().join("stat"));
-        let stat = fs::read_to_string(stat).ok()?;
-        // After the name come the state, the parent, and from the twelfth field on the four times.
-        let fields: Vec<u32> = stat.rsplit_once(") ")?.1.split(' ').map(|field| field.parse().unwrap_or(0)).collect();
-        (own == pid || fields[1] == pid).then(|| fields[11..15].iter().sum::<u32>())
-    };
-    TICK * fs::read_dir("/proc").expect("Linux").flatten().filter_map(ticks).sum::<u32>()
 }

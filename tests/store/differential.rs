@@ -61,7 +61,7 @@ impl Run {
         self.messages.clear();
         self.leases.clear();
         self.orders = ORDERS;
-        // Only every 17th claim of a busy relay arranges keys, and a sequence has fewer.
+        // A busy relay arranges keys only in every 17th claim. Without this head start, few sequences would get there.
         for _ in 0..12 {
             self.claim_empty_topic().await;
         }

@@ -48,8 +48,10 @@ const GRACE: Duration = Duration::from_secs(10);
 /// The longest time that a relay may take to leave: its calls, then a settle that waits for the database.
 const LEAVES_WITHIN: Duration = Duration::from_secs(30);
 
-/// The longest time until a new version of a plugin serves after its file was written, on a busy machine too. A relay
-/// that has just started serves the old one first.
+/// A starting relay loads its plugins once it has reached the database. That can take several restarts of the server,
+/// and a minute for a connection that goes silent.
+const STARTS_WITHIN: Duration = Duration::from_secs(120);
+/// The longest time until a running relay serves a new version of a plugin, on a busy machine too.
 const LIVE_WITHIN: Duration = Duration::from_secs(20);
 
 /// The number of lost leases that makes a message `crashed`.
@@ -173,6 +175,7 @@ impl Stage {
             child: None,
             incarnation: 0,
             plugin_version: 0,
+            log_start: 0,
             environment: Vec::new(),
         }
     }
@@ -219,6 +222,8 @@ pub struct Relay<'s> {
     child: Option<Child>,
     incarnation: u32,
     plugin_version: u32,
+    /// Where the current process's lines begin in the log.
+    log_start: usize,
     /// The additional variables of its environment.
     environment: Vec<(String, String)>,
 }
@@ -235,6 +240,7 @@ impl Relay<'_> {
         self.incarnation = u32::try_from(pids.len()).expect("fewer processes");
         self.write_manifests();
         let log = File::options().create(true).append(true).open(self.folder.join("log")).expect("a log file");
+        self.log_start = log.metadata().expect("the log's size").len() as usize;
         let mut command = self.stage.command(&self.program, &self.folder);
         // The manifest cannot name the process: a relay may begin with the last good version, which is its predecessor's.
         command.env("SENDER", format!("{SENDER}{}", self.incarnation)).envs(self.environment.iter().cloned());
@@ -271,9 +277,15 @@ impl Relay<'_> {
         let from = SystemTime::now();
         let before = self.log().matches(" serves ").count();
         self.write_manifests();
+        assert!(wait_for(STARTS_WITHIN, || self.has_started()), "a relay does not start:\n{}", self.log());
         let served = || self.log().matches(" serves ").count();
         assert!(wait_for(LIVE_WITHIN, || served() > before), "a relay does not swap its plugins:\n{}", self.log());
         self.stage.faults.note(Kind::Swapped, Some(self.incarnation), from);
+    }
+
+    fn has_started(&self) -> bool {
+        let log = fs::read(self.folder.join("log")).expect("the log");
+        String::from_utf8_lossy(&log[self.log_start..]).contains("delivering from")
     }
 
     /// Chooses the program, and its setting `migrate`, for the processes that are started from now on.

@@ -8,7 +8,7 @@ import { pbkdf2 } from '@noble/hashes/pbkdf2.js';
 import { sha224, sha256, sha384, sha512 } from '@noble/hashes/sha2.js';
 import type { CHash } from '@noble/hashes/utils.js';
 import { bytesOf, type Data, withCallback } from './bytes.ts';
-import { unsupportedError } from './unsupported.ts';
+import { unsupported, unsupportedError } from './unsupported.ts';
 
 const HASHES = new Map<string, CHash>(Object.entries({ md5, sha1, sha224, sha256, sha384, sha512 }));
 const NATIVE = new Map<CHash, string>([
@@ -160,6 +160,9 @@ export default {
   createHmac: (name: string, key: Data | KeyObject, options?: { encoding?: BufferEncoding }): Hash =>
     new Hash(hmacState(algorithm(name), keyOf(key, options?.encoding))),
   createSecretKey: (key: Data, encoding?: BufferEncoding): KeyObject => new KeyObject(bytesOf(key, encoding)),
+  // Packages such as jwa test for these to find out whether they may use any KeyObject, a secret one too.
+  createPublicKey: unsupported('crypto.createPublicKey'),
+  createPrivateKey: unsupported('crypto.createPrivateKey'),
   hash: (name: string, data: Data, encoding: BufferEncoding | 'buffer' = 'hex') => createHash(name).update(data).digest(encoding),
   getHashes: (): string[] => [...HASHES.keys()],
   getCiphers: (): string[] => [],

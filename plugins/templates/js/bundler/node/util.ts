@@ -4,12 +4,14 @@ import types from 'node:util/types';
 import './timers.ts';
 // The package lists the functions of `Atomics` while it loads.
 import '../globals/atomics.ts';
+import { unsupported } from './unsupported.ts';
 
 const { format, formatWithOptions, inspect, stripVTControlCharacters } = require('node-inspect-extracted');
 
 type AnyFunction = (this: unknown, ...args: unknown[]) => unknown;
 
-function promisify(original: AnyFunction): AnyFunction {
+/** A function has no stand-in if any package tests for it. Another package may still wrap it while it loads. */
+function promisify(original: AnyFunction = unsupported('the function that was passed to promisify')): AnyFunction {
   if (typeof original !== 'function') throw new TypeError('promisify needs a function');
   return (
     Reflect.get(original, promisify.custom) ??

@@ -84,8 +84,8 @@ def test_mysqlclient_tells_a_deadlock_from_a_ping_after_its_rollback(
     other: pymysql.Connection, victim: str, rolls_back: bool
 ) -> None:
     mariadb(
-        "create or replace table locks (id int primary key, v int); insert into locks values (1, 0), (2, 0), (3, 0), (4, 0);"
-        "grant update on locks to shop@localhost",
+        "drop table if exists locks; create table locks (id int primary key, v int);"
+        "insert into locks values (1, 0), (2, 0), (3, 0), (4, 0); grant update on locks to shop@localhost",
         "shop",
     )
     with MySQLdb.connect(**MYSQL_LOGIN, database="shop") as mine, ThreadPoolExecutor() as threads:

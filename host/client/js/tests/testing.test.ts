@@ -109,6 +109,16 @@ for (const database of ['postgres', 'mysql', 'sqlite'] as const) {
   });
 }
 
+test('an outbox that another worker has only begun on MySQL is completed', async (context) => {
+  const [pool, table] = [connect(context, 'mysql'), newTable()];
+  await createOutbox(pool, { table });
+  await administer('mysql', `delete from ${table}_versions where version > 0`);
+
+  await createOutbox(pool, { table });
+
+  assert.match(migrate('mysql', table), /is up to date/);
+});
+
 test('a long name has the same wake-up channel as with outboxd migrate', async (context) => {
   const table = newTable().padEnd(60, 'x');
   const channel = /'outboxd:\w+'/.exec(migrate('postgres', table, '--print'))?.[0];

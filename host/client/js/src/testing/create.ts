@@ -7,6 +7,9 @@ import { channelName, type Database, derivedName, qualifiedName, quoted, tablePa
 import { SCHEMA } from './schema.js';
 
 const ER_UNSUPPORTED_PS = '1295';
+const ER_LOCK_DEADLOCK = '1213';
+/** One of the parallel test workers wins each deadlock, so few attempts are needed. */
+const ATTEMPTS_MAX = 50;
 
 export async function create(adapter: Adapter, table: string): Promise<void> {
   const { database } = adapter;
@@ -35,15 +38,29 @@ async function isCreated(adapter: Adapter, table: string): Promise<boolean> {
     if (hasMessages) throw incomplete('', 'versions');
     return false;
   }
-  const versions = await adapter.query(`select 1 from ${qualifiedName(adapter.database, table, 'versions')}`, []);
+  // Negative versions mark single steps, and one of them is written before the outbox is complete.
+  const versions = await adapter.query(
+    `select 1 from ${qualifiedName(adapter.database, table, 'versions')} where version > 0`,
+    [],
+  );
   // A test suite may have emptied it. Only SQLite's statements cannot run twice, and they commit together.
   if (columns(versions).length === 0) return adapter.database === 'sqlite' && hasMessages;
   if (!(await exists(adapter, table, ''))) throw incomplete('versions', '');
   return true;
 }
 
-/** Each statement can run twice. */
-async function createOnMySql({ query }: Adapter, statements: string[]): Promise<void> {
+/** Each statement can run twice. A deadlock with another worker may undo several of them, so all run again. */
+async function createOnMySql(adapter: Adapter, statements: string[]): Promise<void> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await runOnMySql(adapter, statements);
+    } catch (error) {
+      if (attempt === ATTEMPTS_MAX || !hasCode(error, ER_LOCK_DEADLOCK)) throw error;
+    }
+  }
+}
+
+async function runOnMySql({ query }: Adapter, statements: string[]): Promise<void> {
   for (const sql of statements) {
     try {
       await query(sql, []);

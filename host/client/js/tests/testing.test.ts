@@ -119,6 +119,23 @@ test('an outbox that another worker has only begun on MySQL is completed', async
   assert.match(migrate('mysql', table), /is up to date/);
 });
 
+test('a deadlock on MySQL is retried, but not without end', async (context) => {
+  const [pool, table] = [connect(context, 'mysql') as mysql.Pool, newTable()];
+  const query = pool.query.bind(pool) as (...args: unknown[]) => Promise<unknown>;
+  let deadlocks = 1000;
+  context.mock.method(pool, 'query', (...args: unknown[]) =>
+    JSON.stringify(args[0]).includes('insert ignore') && deadlocks-- > 0
+      ? Promise.reject(Object.assign(new Error('Deadlock found'), { errno: 1213 }))
+      : query(...args),
+  );
+  await assert.rejects(createOutbox(pool, { table }), /Deadlock found/);
+
+  deadlocks = 2;
+  await createOutbox(pool, { table });
+
+  assert.match(migrate('mysql', table), /is up to date/);
+});
+
 test('a long name has the same wake-up channel as with outboxd migrate', async (context) => {
   const table = newTable().padEnd(60, 'x');
   const channel = /'outboxd:\w+'/.exec(migrate('postgres', table, '--print'))?.[0];

@@ -29,6 +29,7 @@ mod connecting;
 /// A dedup key lets one message in.
 mod dedup;
 /// Random sequences of operations: the stores answer alike.
+mod deploys;
 mod differential;
 /// `outbox_publish()` from other languages.
 mod drivers;

@@ -61,6 +61,8 @@ pub use limits::{
 pub use lineage::{Ancestors, CopyTopic, Lineage, ORIGINAL_HEADER, Original};
 pub use message::{Message, MessageId, Payload};
 pub use mounts::network_share;
+#[doc(hidden)]
+pub use order::KeyBacklog;
 pub use order::{OnDead, Order};
 pub use outcome::{Blame, Outcome, Reason};
 pub use policy::RetryPolicy;

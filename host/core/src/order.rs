@@ -54,6 +54,16 @@ impl Order {
     }
 }
 
+/// Whether an ordered topic has unfinished messages of one key. A dead letter that blocks its key is unfinished.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyBacklog {
+    /// It has none of any key.
+    Empty,
+    OtherKeys,
+    /// It has some, or too many messages to tell.
+    MayHaveKey,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -28,5 +28,7 @@ pub mod replay;
 pub mod responses;
 pub mod selected;
 pub mod story;
+#[doc(hidden)]
+pub mod surplus;
 
 pub use error::OperationError;

@@ -14,6 +14,7 @@ mod connect;
 mod connections;
 mod connector;
 mod database;
+mod deploys;
 mod discovery;
 mod doctor;
 mod effects;
@@ -57,6 +58,8 @@ pub use admin::{
     MessageFilter, MessageSummary, Operation, OutboxAdmin, Selection, SnapshotHolder, SpacedTopic, TopicStats,
 };
 pub use connect::{Store, primary_url, schema};
+#[doc(hidden)]
+pub use deploys::OutboxDeploys;
 pub use discovery::query_names;
 pub use doctor::{Finding, Verdict, examine};
 pub use endpoints::{

@@ -103,7 +103,7 @@ macro_rules! with_common_names {
     ($apply:ident $($arguments:tt)*) => {
         $crate::statement::$apply! {
             $($arguments)*
-            list show kept has_key_index stats waits keys key_wait spaced ordered_topics applied ping
+            list show kept has_key_index stats waits keys key_wait key_backlog untried spaced ordered_topics applied ping
             stamps stamp unstamp erase redrive retry_now take_back pause resume skip_key pause_key resume_key
             listed statuses checkpoint history keep interventions tallies replay_facts oldest_delivery insert_copies
             cancellations cancelled descendants spared cancel_remove cancel_free_keys cancel_expire cancel_record cancel_forget purge_replacements

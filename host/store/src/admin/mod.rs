@@ -114,6 +114,11 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
         Err(StoreError::Broken("this store cannot replay messages".into()))
     }
 
+    #[doc(hidden)]
+    fn deploys(&self) -> Result<&dyn crate::OutboxDeploys, StoreError> {
+        Err(StoreError::Broken("this store keeps nothing about plugins".into()))
+    }
+
     /// Summarizes the delivered messages, from a bounded number of rows. Returns `None` if there are none.
     async fn kept(&self) -> Result<Option<crate::Kept>, StoreError> {
         Ok(None)

@@ -105,6 +105,10 @@ impl<D: Database> OutboxAdmin for D {
         self.execute(query!(self.sql().unstamp, STAMP, key.unwrap_or_default())).await.map(drop)
     }
 
+    fn deploys(&self) -> Result<&dyn crate::OutboxDeploys, StoreError> {
+        Ok(self)
+    }
+
     fn replays(&self) -> Result<&dyn OutboxReplay, StoreError> {
         Ok(self)
     }

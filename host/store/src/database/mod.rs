@@ -3,6 +3,7 @@
 
 mod admin;
 pub(crate) mod cancellations;
+mod deploys;
 mod endpoints;
 mod records;
 mod replay;

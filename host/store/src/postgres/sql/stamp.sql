@@ -1,4 +1,4 @@
--- Adds the stamp of an environment: $1 its key.
+-- Adds a stamp, such as that of an environment or a proven version: $1 its key.
 insert into {control_everywhere} (topic, key)
 values ('', $1)
 on conflict do nothing

@@ -1,4 +1,4 @@
--- The stamps of environments: ?1 the start of their keys.
+-- The stamps of one kind: ?1 the start of their keys.
 select c.key
 from {control} as c
 where c.topic = ''

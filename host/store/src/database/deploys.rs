@@ -1,0 +1,77 @@
+//! Implements [`OutboxDeploys`].
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use outboxd_core::{KeyBacklog, MessageId};
+use serde::{Deserialize, Serialize};
+
+use super::{Database, Reader, query};
+use crate::row::RowId;
+use crate::text::Text;
+use crate::{OutboxDeploys, StoreError};
+
+/// Starts the key of a proof in the control table, and is followed by JSON. Its length and its closing brace keep relays from
+/// taking it for a cancellation.
+const PROOF: &str = "this plugin version has delivered: ";
+
+/// The most proofs of one plugin. That leaves room for a canary, a rolling deploy and a rollback.
+const PROOFS_MAX: usize = 5;
+
+/// No index finds pending messages by key, so a key is looked for among at most this many.
+const PENDING_READ_MAX: i64 = 1000;
+
+#[derive(Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
+struct Proof {
+    plugin: String,
+    /// Orders the proofs of a plugin.
+    number: u64,
+    id: String,
+}
+
+impl Proof {
+    fn key(&self) -> String {
+        format!("{PROOF}{}", serde_json::to_string(self).expect("strings and numbers are valid JSON"))
+    }
+
+    async fn read_all(database: &impl Database) -> Result<Vec<Proof>, StoreError> {
+        let keys: Vec<(Text,)> = database.rows(query!(database.sql().stamps, PROOF)).await?;
+        Ok(keys.iter().filter_map(|(key,)| serde_json::from_str(key.0.strip_prefix(PROOF)?).ok()).collect())
+    }
+}
+
+#[async_trait]
+impl<D: Database> OutboxDeploys for D {
+    async fn proofs(&self) -> Result<Vec<String>, StoreError> {
+        Ok(Proof::read_all(self).await?.into_iter().map(|proof| proof.id).collect())
+    }
+
+    async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), StoreError> {
+        let mut earlier = Proof::read_all(self).await?;
+        earlier.retain(|proof| proof.plugin == plugin);
+        if earlier.iter().any(|proof| proof.id == id) {
+            return Ok(());
+        }
+        earlier.sort();
+        let number = earlier.last().map_or(1, |last| last.number.saturating_add(1));
+        self.execute(query!(self.sql().stamp, Proof { plugin: plugin.into(), number, id: id.into() }.key())).await?;
+        for old in earlier.iter().rev().skip(PROOFS_MAX - 1) {
+            self.execute(query!(self.sql().unstamp, old.key(), "")).await?;
+        }
+        Ok(())
+    }
+
+    async fn key_backlog(&self, topic: &str, key: &str) -> Result<KeyBacklog, StoreError> {
+        let counts = query!(self.sql().key_backlog, topic, key, PENDING_READ_MAX);
+        Ok(match self.rows_for::<(i64, i64)>(Reader::Attempt, counts).await?[..] {
+            [(0, _)] => KeyBacklog::Empty,
+            [(..PENDING_READ_MAX, 0)] => KeyBacklog::OtherKeys,
+            _ => KeyBacklog::MayHaveKey,
+        })
+    }
+
+    async fn untried(&self, topic: &str, within: Duration, limit: u32) -> Result<Vec<MessageId>, StoreError> {
+        let ids: Vec<(Text,)> = self.rows(query!(self.sql().untried, topic, within, limit)).await?;
+        ids.into_iter().map(|(id,)| Ok(MessageId(id.0.uuid()?))).collect()
+    }
+}

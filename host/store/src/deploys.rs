@@ -1,0 +1,24 @@
+//! What a relay reads and writes when plugins are deployed, renamed or removed.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use outboxd_core::{KeyBacklog, MessageId};
+
+use crate::StoreError;
+
+/// Works on every released schema, with a relay's usual privileges.
+#[async_trait]
+pub trait OutboxDeploys: Send + Sync {
+    /// Returns the IDs of the plugin versions that have delivered a message.
+    async fn proofs(&self) -> Result<Vec<String>, StoreError>;
+
+    /// Records that a version has delivered, and forgets all but the plugin's latest few.
+    async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), StoreError>;
+
+    /// Looks for a key's unfinished messages in an ordered topic. It reads a bounded number of rows.
+    async fn key_backlog(&self, topic: &str, key: &str) -> Result<KeyBacklog, StoreError>;
+
+    /// Returns at most `limit` waiting messages that became due `within` this time and have had no attempt, oldest first.
+    async fn untried(&self, topic: &str, within: Duration, limit: u32) -> Result<Vec<MessageId>, StoreError>;
+}

@@ -1,0 +1,11 @@
+-- A topic's waiting messages that became due lately and have had no attempt: $1 topic, $2 most milliseconds since they
+-- became due, $3 most messages.
+select m.id::text
+from {table} as m
+where (m.topic = $1 and m.state in ('pending', 'processing') or m.topic = $1 and m.state = 'held')
+    and m.state <> 'processing'
+    and m.available_at between now() - $2 * interval '1 millisecond' and now()
+    and {is_first_attempt}
+    and {is_waiting_replay} is not true
+order by m.id
+limit $3

@@ -250,3 +250,11 @@ tests:
             exp_annotations:
               summary: "no relay is running in job production"
               page: "http://127.0.0.1:8787/"
+  - name: a removed subscriber's copies raise no alert before they are discarded
+    interval: 1m
+    input_series:
+      - { series: 'outboxd_oldest_due_seconds{topic="crm/orders"}', values: 0+60x12 0x10 }
+      - { series: 'outboxd_unrouted_messages{topic="crm/orders"}', values: 1+1x12 0x10 }
+    alert_rule_test:
+      - { alertname: OutboxdMessagesLate, eval_time: 12m, exp_alerts: [] }
+      - { alertname: OutboxdTopicUnrouted, eval_time: 12m, exp_alerts: [] }

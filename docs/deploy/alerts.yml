@@ -52,7 +52,13 @@ groups:
           summary: "the discovery query of {{ $labels.entry }} returns rows that are skipped; see: outboxd doctor"
           page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
       - alert: OutboxdMessagesLate
-        expr: max by (topic) (outboxd_oldest_due_seconds) > 300
+        # The copies of a missing subscriber wait for ten minutes, and are then discarded.
+        expr: >-
+          max by (topic) (outboxd_oldest_due_seconds) > 300
+          unless (
+            max by (topic) (outboxd_oldest_due_seconds{topic=~".+/.+"}) < 600
+            and max by (topic) (outboxd_unrouted_messages) > 0
+          )
         for: 5m
         labels: { severity: page }
         annotations:
@@ -113,7 +119,8 @@ groups:
           page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/#plugins'
       - alert: OutboxdTopicUnrouted
         expr: min by (outbox, topic) (outboxd_unrouted_messages) > 0
-        for: 10m
+        # Longer than the copies of a missing subscriber wait.
+        for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "messages of topic {{ $labels.topic }} are waiting because no relay has a plugin for it"

@@ -37,6 +37,8 @@ spec:
       containers:
         - name: outboxd
           image: outboxd:0.3.0
+          # A pod is ready only with a live version of every plugin, so a broken one stops the rollout.
+          args: [run, --require-plugins]
           ports:
             - { name: admin, containerPort: 8787 }
           env:
@@ -48,7 +50,6 @@ spec:
           livenessProbe:
             httpGet: { path: /healthz, port: admin }
             periodSeconds: 10
-          # Startup waits for the database and compiles plugins.
           startupProbe:
             httpGet: { path: /healthz, port: admin }
             periodSeconds: 5

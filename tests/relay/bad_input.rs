@@ -121,7 +121,7 @@ fn a_component_of_another_world_is_told_what_to_export() {
 fn a_component_of_another_version_is_told_both_versions() {
     let line = complaint_about("newer", &std::fs::read(guests::guest("wrong-version")).expect("built"));
 
-    assert!(line.contains("2.0.0") && line.contains("1.2"), "{line}");
+    assert!(line.contains("2.0.0") && line.contains("1.3"), "{line}");
 }
 
 #[test]

@@ -12,6 +12,7 @@ mod clock;
 mod combinations;
 mod deliver;
 mod demo;
+mod deploys;
 mod docs;
 mod doctor;
 mod edges;

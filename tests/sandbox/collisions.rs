@@ -3,7 +3,7 @@ use std::path::Path;
 use outboxd::plugin::{PluginHost, PluginOptions};
 use outboxd_core::Outcome;
 
-use crate::folder::{OK, cancels, deliver, entry, options_of, start};
+use crate::folder::{OK, cancels, deliver, entry, options_of, skip_time, start};
 use crate::guest::build;
 use crate::harness::watch_logs;
 
@@ -138,7 +138,7 @@ async fn a_problem_is_logged_once_for_each_content() {
 }
 
 #[tokio::test]
-async fn a_subscriber_outlasts_a_moment_without_its_manifest_and_then_ends() {
+async fn a_subscriber_outlasts_ten_minutes_without_its_manifest_and_then_ends() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("lake.toml"), "component = \"builtin:print\"\nsubscribe = [\"a\"]").unwrap();
     std::fs::write(dir.path().join("mail.toml"), "subscribe = [\"a\"]").unwrap();
@@ -153,5 +153,8 @@ async fn a_subscriber_outlasts_a_moment_without_its_manifest_and_then_ends() {
     std::fs::remove_file(dir.path().join("mail.toml")).unwrap();
 
     assert_eq!(copies().await, 2);
+    skip_time(540).await;
+    assert_eq!(copies().await, 2);
+    skip_time(60).await;
     crate::folder::until("the subscriber is gone", async || copies().await == 1).await;
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd::handler::CallControl;
-use outboxd::plugin::{PluginHost, PluginInfo, PluginOptions};
+use outboxd::plugin::{ChildCompiler, Compiler, PluginHost, PluginInfo, PluginOptions, SandboxOptions};
 use outboxd_core::Outcome;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -81,4 +81,21 @@ pub(crate) async fn until_answers(host: &PluginHost, answer: &str) {
 /// A component of a good size.
 pub(crate) fn large(answer: &str) -> Vec<u8> {
     build(&format!("{} (data $unused \"{}\")", cancels(answer), "x".repeat(120_000)))
+}
+
+/// A folder of plugins with an empty cache, whose compiler runs `script` first.
+pub(crate) fn compiled_by(dir: &Path, kept: &Path, script: &str) -> PluginOptions {
+    let program = kept.join("compiler");
+    let script = script.replace("COMPILE", concat!(env!("CARGO_BIN_EXE_outboxd"), " \"$@\""));
+    std::fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
+    std::fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+    let compiler = Compiler::Child(ChildCompiler::new(program));
+    let sandbox = SandboxOptions { compiler, ..options() };
+    PluginOptions { cache_dir: Some(kept.join("cache")), sandbox, ..options_of(dir) }
+}
+
+pub(crate) async fn skip_time(seconds: u64) {
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(seconds)).await;
+    tokio::time::resume();
 }

@@ -103,7 +103,7 @@ async fn golden_messages_that_cannot_be_read_keep_a_version_from_going_live() {
 }
 
 #[tokio::test]
-async fn new_golden_messages_count_when_the_folder_is_read_anew() {
+async fn a_rejection_is_reconsidered_when_its_test_case_changes() {
     let dir = tempfile::tempdir().unwrap();
     let golden = dir.path().join("orders.tests/succeeds.json");
     std::fs::create_dir(dir.path().join("orders.tests")).unwrap();
@@ -115,8 +115,6 @@ async fn new_golden_messages_count_when_the_folder_is_read_anew() {
 
     std::fs::write(&golden, r#"{"expect": {"outcome": "success"}}"#).unwrap();
     host.scan_once().await;
-    assert_eq!(host.list()[0].state, "bad");
-    host.scan_anew().await;
 
     assert_eq!((host.list()[0].state, &host.list()[0].error), ("live", &None));
 }

@@ -32,6 +32,7 @@ mod instances;
 /// Each limit, obeyed and violated.
 mod limits;
 /// Reloads by the hundred, or by the thousand: under load, and without a trace in memory.
+mod loading;
 mod many_reloads;
 /// A folder that is ruined at random.
 mod mutations;

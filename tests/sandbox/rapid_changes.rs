@@ -1,25 +1,11 @@
 //! Files that change faster than they can be compiled, and while they are compiled.
 
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use outboxd::plugin::{ChildCompiler, Compiler, PluginOptions, SandboxOptions};
 use outboxd_core::Outcome;
 
-use crate::folder::{Watching, cancels, deliver, entry, options_of, start_with, until_answers, watching_with};
+use crate::folder::{Watching, cancels, compiled_by, deliver, entry, start_with, until_answers, watching_with};
 use crate::guest::build;
-use crate::harness::options;
-
-/// A folder of plugins with an empty cache, whose compiler runs `script` first.
-fn compiled_by(dir: &Path, kept: &Path, script: &str) -> PluginOptions {
-    let program: PathBuf = kept.join("compiler");
-    let script = script.replace("COMPILE", concat!(env!("CARGO_BIN_EXE_outboxd"), " \"$@\""));
-    std::fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
-    std::fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
-    let compiler = Compiler::Child(ChildCompiler::new(program));
-    let sandbox = SandboxOptions { compiler, ..options() };
-    PluginOptions { cache_dir: Some(kept.join("cache")), sandbox, ..options_of(dir) }
-}
 
 #[tokio::test]
 async fn a_burst_of_versions_is_debounced_and_compiled_one_at_a_time() {
@@ -44,6 +30,8 @@ async fn a_burst_of_versions_is_debounced_and_compiled_one_at_a_time() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     until_answers(&host, "version 200").await;
+    // The other plugin may still be loading.
+    host.scan_once().await;
 
     let said = std::fs::read_to_string(&log).unwrap();
     let compiled = said.matches("begin").count();

@@ -213,3 +213,19 @@ async fn without_a_watcher_one_request_ends_a_subscription() {
 
     assert_eq!(recipients(&host, "orders").await, "lake");
 }
+
+#[tokio::test]
+async fn code_that_arrives_before_its_manifest_does_not_take_the_topic_of_its_name_from_the_subscribers() {
+    let dir = folder();
+    let manifest = put(dir.path(), "orders", ORDERS);
+    let host = start_with(PluginOptions { watch: Watch::Off, ..options_of(dir.path()) });
+    host.scan_once().await;
+    for file in [manifest, dir.path().join("lake.toml")] {
+        fs::remove_file(file).unwrap();
+    }
+    assert_eq!(recipients(&host, "orders").await, "nobody yet");
+
+    put(dir.path(), "lake", "subscribe = [\"*\"]");
+
+    assert_eq!(recipients(&host, "orders").await, "lake orders");
+}

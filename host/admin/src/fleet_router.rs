@@ -47,8 +47,12 @@ pub fn fleet_router(fleet: FleetAdmin) -> Router {
         .with_state::<FleetAdmin>(Arc::new(routes))
         .route("/healthz", get(crate::healthy))
         .route("/readyz", get(ready))
-        .route("/metrics", get(|State(fleet): State<FleetAdmin>| async move { crate::rendered(&fleet.metrics) }))
+        .route("/metrics", get(metrics))
         .with_state(fleet)
+}
+
+async fn metrics(State(fleet): State<FleetAdmin>) -> String {
+    crate::exposition::render(&fleet.metrics, &(fleet.plugins)())
 }
 
 async fn ready(State(fleet): State<FleetAdmin>) -> (StatusCode, &'static str) {

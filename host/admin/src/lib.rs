@@ -6,6 +6,7 @@
 mod actions;
 mod api;
 mod error;
+mod exposition;
 mod fleet;
 mod fleet_router;
 mod guard;
@@ -88,12 +89,12 @@ impl Admin {
     }
 }
 
-/// Routes that are served until the database has answered and the plugins are loaded.
+/// Routes that are served until the database has responded and the first plugin is live.
 pub fn starting(metrics: PrometheusHandle) -> Router {
     const NOT_YET: &str = "not ready: the relay is starting; it waits for the database or loads plugins\n";
     Router::new()
         .route("/healthz", get(healthy))
-        .route("/metrics", get(|| async move { rendered(&metrics) }))
+        .route("/metrics", get(|| async move { exposition::render(&metrics, &[]) }))
         .fallback(|| async { (StatusCode::SERVICE_UNAVAILABLE, NOT_YET) })
 }
 
@@ -134,10 +135,5 @@ async fn ready(State(admin): State<Admin>) -> (StatusCode, &'static str) {
 }
 
 async fn metrics(State(admin): State<Admin>) -> String {
-    rendered(&admin.metrics)
-}
-
-fn rendered(metrics: &PrometheusHandle) -> String {
-    metrics.run_upkeep();
-    outboxd_base::escape::metrics(&metrics.render()).into_owned()
+    exposition::render(&admin.metrics, &(admin.plugins)())
 }

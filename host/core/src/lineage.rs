@@ -58,6 +58,22 @@ impl<'a> CopyTopic<'a> {
         }
     }
 
+    /// Returns the plugin that the copies were made for.
+    #[doc(hidden)]
+    pub fn plugin(self) -> &'a str {
+        let (CopyTopic::Subscriber { name: plugin, .. } | CopyTopic::Endpoints { plugin }) = self;
+        plugin
+    }
+
+    /// Returns the topic of the same copies for another plugin.
+    #[doc(hidden)]
+    pub fn for_plugin(self, plugin: &'a str) -> CopyTopic<'a> {
+        match self {
+            CopyTopic::Subscriber { original, .. } => CopyTopic::Subscriber { name: plugin, original },
+            CopyTopic::Endpoints { .. } => CopyTopic::Endpoints { plugin },
+        }
+    }
+
     /// Returns whether `topic` is that of a plugin's endpoint copies.
     pub fn is_for_endpoints(topic: &str) -> bool {
         matches!(CopyTopic::parse(topic), Some(CopyTopic::Endpoints { .. }))

@@ -7,6 +7,10 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
 use metrics_exporter_prometheus::PrometheusHandle;
 use outboxd_admin::{Admin, FleetAdmin, Outboxes, RelayInfo};
 use outboxd_base::handler::Handlers;
@@ -17,6 +21,7 @@ use tokio::net::TcpListener;
 use tracing::info;
 
 use super::delivery::Delivery;
+use super::loading::Loading;
 use super::options::plugin_options_beside;
 use super::outbox::OpenOutbox;
 use super::tasks::Tasks;
@@ -82,9 +87,22 @@ impl AdminServer {
     }
 
     /// Serves the admin UI and the API too.
-    pub fn show(&self, config: &Config, router: Router) {
+    pub fn show(&self, config: &Config, router: Router, loading: Loading) {
+        let router = router.layer(from_fn_with_state(loading, wait_for_plugins));
         self.router.store(Arc::new(config.admin_prefix.mount(router)));
     }
+}
+
+/// Adds the plugins' conditions to those of `/readyz`.
+async fn wait_for_plugins(
+    State(loading): State<Loading>,
+    request: Request,
+    next: Next,
+) -> Result<Response, (StatusCode, String)> {
+    if request.uri().path() == "/readyz" {
+        loading.check_ready().map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")))?;
+    }
+    Ok(next.run(request).await)
 }
 
 /// What the admin UI and the API show for every outbox.

@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+#[cfg(feature = "otel")]
 use std::time::Duration;
 
-use anyhow::Context as _;
 use outboxd_base::handler::Handlers;
 use outboxd_base::platform;
 use outboxd_brokers::Brokers;
@@ -13,9 +13,9 @@ use outboxd_plugin::{MissingInsert, PluginHost, PluginOptions};
 use outboxd_relay::concurrency::ObservedHandlers;
 use outboxd_relay::metrics::MeteredHandlers;
 use outboxd_store::Store;
-use tokio::time::timeout;
 use tracing::warn;
 
+use super::loading::{Loading, RequiredPlugins};
 use super::options::{plugin_options_beside, relay_options};
 use crate::process::proxy;
 use outboxd_config::{Config, WrongSettings};
@@ -31,6 +31,7 @@ const MEMORY_BUDGET_DEFAULT: u64 = 1 << 30;
 
 pub struct Delivery {
     pub plugins: Arc<PluginHost>,
+    pub loading: Loading,
     pub handlers: Arc<dyn Handlers>,
     pub brokers: Brokers,
     /// The addresses of all outboxes, which plugins cannot reach.
@@ -40,13 +41,13 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Loads the plugins, for at most `plugins_within`, and keeps them from reaching `admin_address`. `store` is the only
+    /// Starts loading the plugins, and keeps them from reaching `admin_address`. `store` is the only
     /// outbox. With several, a plugin is not rejected for a privilege that one of them lacks.
-    pub async fn prepare(
+    pub fn prepare(
         config: &Config,
         store: Option<&Store>,
         admin_address: Option<SocketAddr>,
-        plugins_within: Duration,
+        required: RequiredPlugins,
     ) -> anyhow::Result<Delivery> {
         if let Some(ignored) = proxy::ignored(&config.proxies) {
             warn!("{ignored}; {}", proxy::ADVICE);
@@ -64,7 +65,6 @@ impl Delivery {
         let brokers = options.sandbox.brokers.clone();
         brokers.connect();
         let plugins = PluginHost::start(options).map_err(WrongSettings::one)?;
-        load(&plugins, plugins_within).await?;
 
         let relay = relay_options(config);
         if relay.concurrency < config.relay.concurrency {
@@ -84,6 +84,7 @@ impl Delivery {
             None => handlers,
         };
         Ok(Delivery {
+            loading: Loading::start(plugins.clone(), required),
             plugins,
             handlers,
             brokers,
@@ -117,16 +118,4 @@ fn missing_insert(store: &Store) -> MissingInsert {
         let outbox = outbox.clone();
         Box::pin(async move { outbox.missing_insert().await.unwrap_or_default() })
     })
-}
-
-/// Loads the plugins. Loading goes on in the background if it takes longer than `within`: a plugin that hangs then
-/// holds up its own topics only.
-async fn load(plugins: &Arc<PluginHost>, within: Duration) -> anyhow::Result<()> {
-    let loaded = plugins.clone();
-    let scan = tokio::spawn(async move { loaded.scan_once().await });
-    match timeout(within, scan).await {
-        Ok(scanned) => scanned.context("cannot load the plugins")?,
-        Err(_) => tracing::info!("some plugins are still loading; their topics wait while the others are delivered"),
-    }
-    Ok(())
 }

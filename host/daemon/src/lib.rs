@@ -2,13 +2,16 @@
 //! the background tasks.
 
 mod admin_server;
+mod compat;
 mod delivery;
 mod discovery;
 mod fleet;
+mod loading;
 mod once;
 mod open;
 mod options;
 mod outbox;
+mod plugin_store;
 pub mod process;
 mod rds;
 mod reload;
@@ -17,7 +20,6 @@ mod tasks;
 
 use std::convert::identity;
 use std::sync::Arc;
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -39,33 +41,38 @@ use crate::process::systemd;
 use outboxd_config::Config;
 use outboxd_config::database_name::without_password;
 
+pub use compat::{run_all_once, run_once};
 pub use discovery::Watcher;
-pub use fleet::run_once as run_all_once;
-pub use once::run_once;
 pub use open::described;
 pub use options::{broker_routes, outbox_options, plugin_options, store_options};
+#[doc(hidden)]
+pub use {fleet::deliver_all_once, loading::RequiredPlugins, once::deliver_once};
 
-/// Longest wait for plugins before the relay begins to deliver.
-const PLUGINS_WITHIN: Duration = Duration::from_secs(5);
-
-/// A relay that is connected, has loaded its plugins and serves its admin address.
+/// A relay that is connected and serves its admin address. Some of its plugins may still be loading.
 pub struct Daemon {
     delivery: Delivery,
     outboxes: Outboxes,
     tasks: Tasks,
+    announcement: String,
 }
 
 enum Outboxes {
-    One(Box<Relay>),
+    /// The plugins can use the outbox only while it is kept open.
+    One {
+        relay: Box<Relay>,
+        _open: Box<OpenOutbox>,
+    },
     Many(Arc<Supervisor>),
 }
 
 impl Daemon {
     /// Starts everything but the delivery loop, and waits for as long as a single `database` is unavailable. Returns
     /// `None` if `shutdown` comes first. Each SIGHUP calls `load`.
-    pub async fn start(
+    #[doc(hidden)]
+    pub async fn open(
         config: Config,
         options: &StoreOptions,
+        required: RequiredPlugins,
         load: LoadConfig,
         metrics: PrometheusHandle,
         shutdown: &CancellationToken,
@@ -88,14 +95,15 @@ impl Daemon {
             false => None,
         };
         let admin_address = server.as_ref().map(|server| server.address);
-        let delivery = Delivery::prepare(&config, store.as_ref(), admin_address, PLUGINS_WITHIN).await?;
+        let delivery = Delivery::prepare(&config, store.as_ref(), admin_address, required)?;
+        delivery.loading.first_live().await;
 
         let tokens = Tokens::of(&config);
         let retention = Arc::new(ArcSwap::from_pointee(config.retention));
         let admin = server.as_ref().map(|server| server.sources(&config, &delivery, tokens.clone()));
         let (outboxes, router, sources) = match store {
             Some(store) => {
-                let outbox = OpenOutbox::new(store, delivery.handlers.clone(), &config);
+                let outbox = OpenOutbox::new(None, store, &delivery.plugins, delivery.handlers.clone(), &config);
                 outbox.maintain(&tasks, retention.clone(), Gauges::Own);
                 tasks.start(|end| Scheduler::default().run(outbox.store.admin.clone(), delivery.handlers.clone(), end));
                 let settings = Arc::new((config.clone(), options.clone()));
@@ -104,7 +112,11 @@ impl Daemon {
                     async move { open::prepare(&settings.0, &settings.1).await }
                 });
                 let admin = admin.map(|admin| admin.of(&outbox, &config.database, &config.table));
-                (Outboxes::One(Box::new(relay)), admin.map(outboxd_admin::router), None)
+                (
+                    Outboxes::One { relay: Box::new(relay), _open: Box::new(outbox) },
+                    admin.map(outboxd_admin::router),
+                    None,
+                )
             }
             None => {
                 let fleet = Supervisor::new(&config, &delivery, admin, retention.clone(), &tasks, shutdown.clone());
@@ -112,25 +124,33 @@ impl Daemon {
             }
         };
         if let Some((server, router)) = server.zip(router) {
-            server.show(&config, router);
+            server.show(&config, router, delivery.loading.clone());
         }
         let plugins = delivery.plugins.clone();
         tasks.start(|end| async move { plugins.watch(end).await });
         tasks.start(|end| metrics::upkeep_until(metrics, end));
         tasks.start(|end| outboxd_relay::concurrency::export_until(delivery.handlers.clone(), end));
-        announce(&config);
+        let announcement = announcement(&config);
         let reload = Reload { load, config, retention, tokens, sources, plugins: delivery.plugins.clone() };
         tasks.start(|end| reload.at_each(hangup, end));
-        Ok(Some(Daemon { delivery, outboxes, tasks }))
+        Ok(Some(Daemon { delivery, outboxes, tasks, announcement }))
     }
 
     /// Delivers until `shutdown`, then stops the background tasks.
     pub async fn run(mut self, shutdown: CancellationToken) -> Stopped {
-        systemd::ready();
-        let stopped = match &self.outboxes {
-            Outboxes::One(relay) => relay.run(shutdown).await,
-            Outboxes::Many(fleet) => fleet.clone().run().await,
+        let announce = async {
+            if shutdown.run_until_cancelled(self.delivery.loading.started()).await.is_some() {
+                info!("{}", self.announcement);
+                systemd::ready();
+            }
         };
+        let deliver = async {
+            match &self.outboxes {
+                Outboxes::One { relay, .. } => relay.run(shutdown.clone()).await,
+                Outboxes::Many(fleet) => fleet.clone().run().await,
+            }
+        };
+        let ((), stopped) = tokio::join!(announce, deliver);
         self.delivery.finish_traces().await;
         self.tasks.end().await;
         info!("stopped");
@@ -138,14 +158,14 @@ impl Daemon {
     }
 }
 
-fn announce(config: &Config) {
+fn announcement(config: &Config) -> String {
     let from = match config.outboxes.iter().map(|source| source.name()).collect::<Vec<_>>().join(", ") {
         names if names.is_empty() => format!("{} ({})", without_password(&config.database), config.database_from),
         names => format!("the outboxes {names}"),
     };
-    info!(
+    format!(
         "delivering from {from} with the plugins in {:?} ({})",
         std::path::absolute(&config.plugins).unwrap_or_else(|_| config.plugins.clone()),
         config.plugins_from
-    );
+    )
 }

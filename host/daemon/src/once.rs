@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 use std::convert::identity;
-use std::time::Duration;
 
 use anyhow::Context as _;
 use outboxd_base::handler::Handlers;
@@ -18,26 +17,29 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::delivery::Delivery;
+use super::loading::{Loading, RequiredPlugins};
 use super::open::open;
 use super::outbox::OpenOutbox;
 use crate::process::logging;
 use outboxd_config::Config;
 
 /// Delivers what is due and says on stderr what came of it. A database that is unavailable is an error.
-pub async fn run_once(
+pub async fn deliver_once(
     config: &Config,
     options: &StoreOptions,
+    required: RequiredPlugins,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<Stopped> {
     let store = open(config, options).await?;
-    let mut delivery = Delivery::prepare(config, Some(&store), None, Duration::MAX).await?;
-    let outbox = OpenOutbox::new(store, delivery.handlers.clone(), config);
+    let mut delivery = Delivery::prepare(config, Some(&store), None, required)?;
+    let outbox = OpenOutbox::new(None, store, &delivery.plugins, delivery.handlers.clone(), config);
     let (handlers, relay) = (delivery.handlers.clone(), outbox.relay(identity));
-    let delivered = deliver_due(&outbox, &relay, &*handlers, &handlers.schedules(), shutdown).await;
+    let delivered = deliver_due(&outbox, &relay, &*handlers, &delivery.loading, |_| true, shutdown).await;
     delivery.finish_traces().await;
     let (stopped, scheduled) = delivered?;
     logging::say(&format!("outboxd: {}", outbox.recent.summary()));
-    scheduled.map(|()| stopped)
+    scheduled?;
+    delivery.loading.check_required().map(|()| stopped).map_err(anyhow::Error::msg)
 }
 
 /// Publishes the schedules' latest ticks, and delivers what is due in one outbox. The inner error is that of the
@@ -46,11 +48,22 @@ pub(super) async fn deliver_due(
     outbox: &OpenOutbox,
     relay: &Relay,
     handlers: &dyn Handlers,
-    schedules: &[Schedule],
+    loading: &Loading,
+    is_own: impl Fn(&Schedule) -> bool,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<(Stopped, anyhow::Result<()>)> {
     let admin = &*outbox.store.admin;
-    let scheduled = Scheduler::default().publish_due(admin, schedules).await;
+    let mut live = 0;
+    // The plugins that are live don't wait for the others.
+    while let Some(Some(count)) = shutdown.run_until_cancelled(loading.more_live_than(live)).await {
+        live = count;
+        let stopped = relay.run_once(shutdown.clone()).await.context("cannot deliver")?.stopped;
+        if stopped != Stopped::Drained {
+            return Ok((stopped, Ok(())));
+        }
+    }
+    let schedules = Vec::from_iter(handlers.schedules().into_iter().filter(is_own));
+    let scheduled = Scheduler::default().publish_due(admin, &schedules).await;
     let stopped = deliver(relay, handlers, admin, shutdown).await.context("cannot deliver")?;
     outbox.recent.tallying.share(admin).await;
     // A failure to count is ignored: everything that was due is delivered.

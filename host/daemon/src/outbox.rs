@@ -8,6 +8,7 @@ use outboxd_admin::operations::environment;
 use outboxd_base::handler::Handlers;
 use outboxd_config::Config;
 use outboxd_core::Jitter;
+use outboxd_plugin::{AttachedOutbox, PluginHost};
 use outboxd_relay::delivery::{Relay, RelayOptions};
 use outboxd_relay::maintenance::purge::Retention;
 use outboxd_relay::maintenance::{Cadence, cancellations, purge, release_held, repaired_endpoints};
@@ -15,6 +16,7 @@ use outboxd_relay::metrics::{self, Gauges, Metered, Recent, Snapshot};
 use outboxd_store::Store;
 use tokio_util::sync::CancellationToken;
 
+use super::plugin_store::StoreForPlugins;
 use super::tasks::Tasks;
 
 pub struct OpenOutbox {
@@ -24,12 +26,23 @@ pub struct OpenOutbox {
     handlers: Arc<dyn Handlers>,
     options: RelayOptions,
     environment: Option<Arc<str>>,
+    _attached: Arc<AttachedOutbox>,
 }
 
 impl OpenOutbox {
-    pub fn new(store: Store, handlers: Arc<dyn Handlers>, config: &Config) -> Self {
+    /// `name` is `None` for a relay's only outbox.
+    pub fn new(
+        name: Option<&str>,
+        store: Store,
+        plugins: &PluginHost,
+        handlers: Arc<dyn Handlers>,
+        config: &Config,
+    ) -> Self {
         let (options, environment) = (relay_options(config), config.environment.as_deref().map(Into::into));
-        OpenOutbox { store, recent: Arc::default(), snapshot: Arc::default(), handlers, options, environment }
+        let recent = Arc::<Recent>::default();
+        let for_plugins = StoreForPlugins { admin: store.admin.clone(), recent: recent.clone() };
+        let _attached = plugins.attach(name.map(Into::into), Arc::new(for_plugins));
+        OpenOutbox { store, recent, snapshot: Arc::default(), handlers, options, environment, _attached }
     }
 
     /// Builds the delivery loop. `label` can add labels to its metrics.

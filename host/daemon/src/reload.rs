@@ -45,8 +45,12 @@ impl Reload {
                 Ok(Some(())) => {
                     systemd::reloading();
                     self.reload();
-                    self.plugins.scan_anew().await;
-                    systemd::ready();
+                    // A plugin that is slow to load must not delay a secret's rotation, or the next SIGHUP.
+                    let plugins = self.plugins.clone();
+                    tokio::spawn(async move {
+                        plugins.scan_anew().await;
+                        systemd::ready();
+                    });
                 }
             }
         }

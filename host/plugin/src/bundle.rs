@@ -25,11 +25,9 @@ impl Bundle {
         options: SandboxOptions,
         cache_dir: Option<&Path>,
     ) -> Result<(Vec<u8>, EngineState), String> {
-        let cache = Arc::new(Cache::open_or_temporary(cache_dir, options.compiler.clone())?);
+        let cache = Arc::new(Cache::open(cache_dir, options.compiler.clone()));
         let sandbox = Arc::new(Sandbox::new(options)?);
-        let (shared, wasmtime) = (cache.clone(), sandbox.engine.clone());
-        let compiled = tokio::task::spawn_blocking(move || shared.component(&wasmtime, &engine));
-        let engine = compiled.await.map_err(|error| format!("the compiler failed, please report it: {error}"))??;
+        let engine = cache.component(&sandbox.engine, &engine).await?;
         let bytecode = script::compile(&sandbox, engine.clone(), &self.file, self.source, self.source_map, &[]).await?;
         let state = script::preload(&sandbox, engine, &self.file, &bytecode).await?;
         Ok((bytecode, state))

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! Other crates use [`PluginHost`] for a folder of plugins, or [`OnePlugin`] for a single component. `outboxd-files` reads
-//! their files and manifests. This crate does not access the database, and does not decide a message's next state.
+//! their files and manifests. This crate runs no SQL, and does not decide a message's next state.
 
 mod bundle;
 mod cache;
@@ -26,8 +26,10 @@ mod guest;
 mod imports;
 mod limits;
 mod one_plugin;
+mod outboxes;
 mod plugin_host;
 mod plugin_info;
+mod rejection;
 mod reload;
 mod runtime;
 mod serving;
@@ -46,6 +48,8 @@ pub use outboxd_egress as egress;
 pub use outboxd_egress::secrets::{Secrets, webhook_signatures};
 pub use outboxd_egress::{BrokerSend, Exchange};
 pub use outboxd_files::COMPONENT_BYTES_MAX;
+#[doc(hidden)]
+pub use outboxes::{AttachedOutbox, PluginStore};
 pub use plugin_host::{FolderCheck, PluginHost, PluginOptions};
 pub use plugin_info::{CanaryInfo, LimitsInfo, PluginInfo};
 pub use reload::read_one;

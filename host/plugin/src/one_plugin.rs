@@ -88,13 +88,13 @@ impl OnePlugin {
         content: Content,
         manifest: Manifest,
     ) -> Result<OnePlugin, String> {
-        let cache = Arc::new(Cache::open_or_temporary(cache_dir, options.compiler.clone())?);
+        let cache = Arc::new(Cache::open(cache_dir, options.compiler.clone()));
         let brokers = options.brokers.clone();
         let sandbox = Arc::new(Sandbox::new(options)?);
         let started = Instant::now();
         let version = prepare(&sandbox, cache, name, &content, manifest.clone()).await?;
         let loading = started.elapsed();
-        let guest = Arc::new(Guest::new(sandbox, version));
+        let guest = Arc::new(Guest::new(sandbox, Arc::default(), version));
         Ok(OnePlugin { manifest, digest: content.digest, handler: guest.clone(), guest, brokers, loading })
     }
 

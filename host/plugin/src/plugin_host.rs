@@ -1,5 +1,6 @@
 //! The entry point that a relay uses: it loads a folder of plugins and hot-reloads them.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -12,8 +13,9 @@ use tracing::warn;
 
 use super::cache::Cache;
 use super::manifest::Ceiling;
+use super::outboxes::{AttachedOutbox, PluginStore};
 use super::plugin_info::PluginInfo;
-use super::reload::{Loader, ManifestRules, MissingInsert, Problem, Trust, Validator, Watch};
+use super::reload::{Loader, ManifestRules, MissingInsert, Problem, Read, Trust, Validator, Watch};
 use super::runtime::{Sandbox, SandboxOptions};
 use super::serving::Registry;
 
@@ -64,7 +66,7 @@ pub struct FolderCheck {
 
 /// The plugins of one folder.
 pub struct PluginHost {
-    loader: Loader,
+    loader: Arc<Loader>,
     registry: Arc<Registry>,
     watch: Watch,
 }
@@ -72,14 +74,14 @@ pub struct PluginHost {
 impl PluginHost {
     /// Sets up the sandbox. Call [`PluginHost::scan_once`] to load the plugins.
     pub fn start(options: PluginOptions) -> Result<Arc<PluginHost>, String> {
-        let cache = Cache::open_or_temporary(options.cache_dir.as_deref(), options.sandbox.compiler.clone())?;
+        let cache = Cache::open(options.cache_dir.as_deref(), options.sandbox.compiler.clone());
         PluginHost::with_cache(options, cache)
     }
 
     /// Loads a folder as a new relay would, and reports on it.
     pub async fn check(options: PluginOptions) -> Result<FolderCheck, String> {
-        let cache = Cache::open_or_temporary(options.cache_dir.as_deref(), options.sandbox.compiler.clone())?;
-        let host = PluginHost::with_cache(options, cache.without_versions()?)?;
+        let cache = Cache::open(options.cache_dir.as_deref(), options.sandbox.compiler.clone());
+        let host = PluginHost::with_cache(options, cache.without_versions())?;
         host.scan_once().await;
         let (errors, warnings) = host.loader.errors_and_warnings().await;
         Ok(FolderCheck { plugins: host.list(), errors, warnings })
@@ -99,29 +101,48 @@ impl PluginHost {
             options.default_policy.clone(),
         );
         let registry = Arc::new(registry);
-        let validator = Validator {
-            sandbox,
-            cache: cache.clone(),
-            trust: Arc::new(options.trust),
-            rules: ManifestRules { ceiling: options.ceiling, default_retry: options.default_policy },
-            missing_insert: options.missing_insert,
-        };
-        let loader = Loader::new(options.dir, registry.clone(), cache, validator);
+        let rules = ManifestRules { ceiling: options.ceiling, default_retry: options.default_policy };
+        let validator = Validator::new(sandbox, cache, options.trust, rules, options.missing_insert);
+        let loader = Loader::new(options.dir, registry.clone(), validator);
         Ok(Arc::new(PluginHost { loader, registry, watch: options.watch }))
     }
 
-    /// Scans the folder and loads new plugins. They are live when this returns.
+    /// Scans the folder and loads new plugins. Each is activated as soon as it has loaded, and all are live or rejected
+    /// when this returns.
     pub async fn scan_once(&self) {
         self.registry.is_loading.store(true, Relaxed);
-        self.loader.scan().await;
-        self.loader.finish_validating().await;
+        self.loader.scan_and_wait(Read::Changed, self.watch).await;
         self.registry.is_loading.store(false, Relaxed);
     }
 
     /// Scans the folder and also retries rejected files, whose errors may have had an external cause.
     pub async fn scan_anew(&self) {
-        self.loader.forget_stamps().await;
-        self.loader.scan_on_request(self.watch).await;
+        self.loader.scan_and_wait(Read::All, self.watch).await;
+    }
+
+    /// Waits until more than `count` plugins are live while others are still loading, and returns how many are live.
+    #[doc(hidden)]
+    pub async fn more_live_than(&self, count: usize) -> usize {
+        let live = || self.registry.set.load().plugins.len();
+        self.loader.progress.subscribe().wait_for(|progress| progress.is_busy && live() > count).await.ok();
+        live()
+    }
+
+    /// Returns the plugins in the folder that have no live version, because they are loading, rejected or lack their code.
+    #[doc(hidden)]
+    pub fn not_live(&self) -> Vec<String> {
+        let list = self.list();
+        let mut names = BTreeSet::from_iter(list.iter().map(|info| info.name.clone()));
+        let progress = self.loader.progress.borrow();
+        names
+            .extend(progress.lone_manifests.iter().filter_map(|path| Some(path.file_stem()?.to_string_lossy().into())));
+        names.into_iter().filter(|name| !list.iter().any(|info| info.name == *name && info.is_live())).collect()
+    }
+
+    /// Lets the plugins use an outbox for as long as the result is kept. `name` is the one that its calls have.
+    #[doc(hidden)]
+    pub fn attach(&self, name: Option<Arc<str>>, store: Arc<dyn PluginStore>) -> Arc<AttachedOutbox> {
+        self.registry.outboxes.attach(name, store)
     }
 
     /// Reloads plugins as the folder changes, until `shutdown` is cancelled.
@@ -139,8 +160,10 @@ impl PluginHost {
         self.loader.activated.clone()
     }
 
-    /// Lists every running plugin and every rejected file, sorted by name.
+    /// Lists every plugin that is running, loading or rejected, sorted by name.
     pub fn list(&self) -> Vec<PluginInfo> {
+        // Read first, because a plugin leaves it only after it was activated or rejected.
+        let mut upcoming = self.loader.progress.borrow().upcoming.clone();
         let set = self.registry.set.load_full();
         let mut problems = self.loader.problems.all();
         for (name, (digest, why)) in self.registry.rolled_back.lock().iter() {
@@ -153,9 +176,15 @@ impl PluginHost {
             let name = outboxd_files::plugin_name(&file).unwrap_or(&file).to_string();
             match list.iter_mut().find(|info| info.name == name) {
                 Some(info) => info.error = Some(problem.error),
-                None => list.push(PluginInfo::bad(name, problem)),
+                None => list.push(PluginInfo::rejected(name, problem)),
             }
         }
+        list.iter().for_each(|info| drop(upcoming.remove(&info.name)));
+        list.extend(
+            upcoming
+                .into_iter()
+                .map(|(name, (path, digest))| PluginInfo::loading(name, path.display().to_string(), Some(digest))),
+        );
         list.sort_by(|a, b| a.name.cmp(&b.name));
         list
     }

@@ -11,7 +11,7 @@ use super::serving::Plugin;
 pub struct PluginInfo {
     pub name: String,
     pub file: String,
-    /// The live version, or else the version that was rejected.
+    /// The live version, or else the version that is loading or was rejected.
     pub digest: Option<String>,
     /// The version that was live before, if the plugin was reloaded.
     pub previous: Option<String>,
@@ -25,9 +25,10 @@ pub struct PluginInfo {
     pub secrets: Vec<String>,
     /// Names only.
     pub credentials: Vec<String>,
-    /// The limits of one call. None if no manifest could be read.
+    /// The limits of one call. None if no version is live.
     pub limits: Option<LimitsInfo>,
-    /// `live`, `canary` (a newer version gets a share of the calls), `parked` or `bad`.
+    /// `live`, `canary` (a newer version gets a share of the calls), `parked`, `loading` or `bad` (rejected). The last
+    /// two have no live version.
     pub state: &'static str,
     /// The canary version.
     pub canary: Option<CanaryInfo>,
@@ -100,12 +101,27 @@ impl PluginInfo {
         }
     }
 
-    /// A file that does not serve.
-    pub(super) fn bad(name: String, problem: Problem) -> PluginInfo {
+    /// Returns whether a version of it gets messages.
+    #[doc(hidden)]
+    pub fn is_live(&self) -> bool {
+        !matches!(self.state, "loading" | "bad")
+    }
+
+    /// Returns whether its topics wait for it to load.
+    #[doc(hidden)]
+    pub fn is_loading(&self) -> bool {
+        self.state == "loading"
+    }
+
+    pub(super) fn rejected(name: String, Problem { file, digest, error }: Problem) -> PluginInfo {
+        PluginInfo { state: "bad", error: Some(error), ..PluginInfo::loading(name, file, digest) }
+    }
+
+    pub(super) fn loading(name: String, file: String, digest: Option<String>) -> PluginInfo {
         PluginInfo {
             name,
-            file: problem.file,
-            digest: problem.digest,
+            file,
+            digest,
             previous: None,
             topics: vec![],
             hosts: vec![],
@@ -115,9 +131,9 @@ impl PluginInfo {
             secrets: vec![],
             credentials: vec![],
             limits: None,
-            state: "bad",
+            state: "loading",
             canary: None,
-            error: Some(problem.error),
+            error: None,
             loaded_at_ms: None,
             calls: 0,
             faults: 0,

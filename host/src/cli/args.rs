@@ -143,6 +143,9 @@ pub struct RunArgs {
     /// Deliver the messages that are due now, then exit
     #[arg(long)]
     pub once: bool,
+    /// Make /readyz and --once fail while a plugin in the directory has no live version
+    #[arg(long)]
+    pub require_plugins: bool,
     /// Validate the configuration and print the effective settings, then exit
     #[arg(long)]
     pub check: bool,

@@ -13,7 +13,7 @@ use super::options::Global;
 use super::{output, settings};
 use crate::config::print::configuration;
 use crate::config::{Overrides, Purpose};
-use crate::daemon::{Daemon, run_all_once, run_once, store_options};
+use crate::daemon::{Daemon, RequiredPlugins, deliver_all_once, deliver_once, store_options};
 use crate::process::shutdown;
 
 pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
@@ -28,15 +28,16 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
     }
     allow_many_files();
     let shutdown = shutdown::on_signal()?;
+    let required = if args.require_plugins { RequiredPlugins::All } else { RequiredPlugins::None };
     if args.once {
         return Ok(exit_code(match config.outboxes.is_empty() {
-            true => run_once(&config, &options, &shutdown).await?,
-            false => run_all_once(&config, &shutdown).await?,
+            true => deliver_once(&config, &options, required, &shutdown).await?,
+            false => deliver_all_once(&config, required, &shutdown).await?,
         }));
     }
     // Only the daemon records metrics, because their samples pile up unless it aggregates them.
     let metrics = metrics::install().context("cannot start metrics")?;
-    match Daemon::start(config, &options, load, metrics, &shutdown).await? {
+    match Daemon::open(config, &options, required, load, metrics, &shutdown).await? {
         Some(daemon) => Ok(exit_code(daemon.run(shutdown).await)),
         None => Ok(ExitCode::SUCCESS),
     }

@@ -355,7 +355,8 @@ impl World {
             );
             // The broken plugin's copies never get the attempt that they were spared for.
             let key = if self.stage.database.starts_with("mysql") { "`key`" } else { "key" };
-            let records = format!("select count(*) from outbox_control where {key} not like '% spared'");
+            let records =
+                format!("select count(*) from outbox_control where topic <> '' and {key} not like '% spared'");
             [records, waiting].iter().all(|count| sql::number(&self.stage.database, count) == 0)
         });
         if has_ended { Ok(()) } else { Err("guarantee 5: messages or cancellations are left".into()) }

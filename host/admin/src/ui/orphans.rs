@@ -1,6 +1,7 @@
 //! The overview's list of subscribers' copies that no plugin handles.
 
 use maud::{Markup, html};
+use outboxd_core::CopyTopic;
 use outboxd_plugin::PluginInfo;
 
 use super::layout::text;
@@ -12,7 +13,11 @@ use crate::operations::orphans::{Orphans, find};
 pub async fn list(admin: &Admin, plugins: &[PluginInfo]) -> Markup {
     let broken = plugins.iter().filter(|plugin| plugin.error.is_some());
     let broken: Vec<String> = broken.map(|plugin| plugin.name.clone()).collect();
-    let found = find(&admin.snapshot.load().topics, |topic| admin.handlers.route(topic).is_some(), &broken);
+    let is_loading =
+        |copies: CopyTopic| plugins.iter().any(|plugin| plugin.is_loading() && plugin.name == copies.plugin());
+    let has_plugin =
+        |topic: &str| admin.handlers.route(topic).is_some() || CopyTopic::parse(topic).is_some_and(is_loading);
+    let found = find(&admin.snapshot.load().topics, has_plugin, &broken);
     let found = confirmed(&*admin.store, found, Orphans::topic).await.unwrap_or_default();
     html! {
         @if !found.is_empty() {

@@ -50,12 +50,17 @@ fn concurrency(PluginConcurrency { limit, is_automatic, restraint, .. }: &Plugin
 }
 
 fn row(plugin: &PluginInfo, limit: Option<&PluginConcurrency>) -> Markup {
+    let state = if plugin.state == "bad" { "rejected" } else { plugin.state };
     html! {
         li {
             div {
                 b { (text(&plugin.name, 100)) } " "
-                span.tag.bad[matches!(plugin.state, "bad" | "parked")] { (plugin.state) } " "
-                span.hint { (text(&plugin.topics.join(", "), 1000)) " · can reach " (text(&reaches(plugin), 1000)) }
+                span.tag.bad[matches!(state, "rejected" | "parked")] { (state) } " "
+                @if plugin.is_loading() {
+                    span.hint { "Its messages wait until it has been compiled and tested." }
+                } @else {
+                    span.hint { (text(&plugin.topics.join(", "), 1000)) " · can reach " (text(&reaches(plugin), 1000)) }
+                }
                 @if let Some(limit) = limit.and_then(concurrency) { p.hint { (limit) } }
                 @if let Some(canary) = &plugin.canary {
                     p.hint { "Canary " (version(&canary.digest)) ": " (calls(canary.calls, canary.faults)) }

@@ -55,7 +55,9 @@ pub fn of_plugins(plugins: &[PluginInfo]) -> impl Iterator<Item = Finding> {
     let failed = plugins.iter().filter(|plugin| plugin.error.is_some());
     let lines = failed.map(|plugin| format!("Plugin {} failed to load.", plugin.name));
     let none = plugins.is_empty().then(|| "This relay has no plugins.".to_owned());
-    lines.chain(none).map(|line| (line, Some("/#plugins".into())))
+    let loading = plugins.iter().filter(|plugin| plugin.is_loading());
+    let loading = loading.map(|plugin| format!("Plugin {} is still loading.", plugin.name));
+    lines.chain(loading).chain(none).map(|line| (line, Some("/#plugins".into())))
 }
 
 pub fn panel(problems: &[Finding], is_counted: bool, hint: Markup) -> Markup {

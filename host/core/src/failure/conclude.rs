@@ -96,7 +96,9 @@ impl Ended<'_> {
             Transition::Released { after, .. } => {
                 *after = self.release_delay(jitter).max(*after);
                 let earliest = if self.is_failure() { requested } else { *after };
-                (after, lead, earliest, self.past.releases().saturating_add(1))
+                // No probe comes before the plain schedule, so a parked version's repeats back off like any retry.
+                let plain = if self.is_plugins_fault() { lead.max(*after) } else { lead };
+                (after, plain, earliest, self.past.releases().saturating_add(1))
             }
         };
         let slowed = outage.filter(|_| self.is_failure()).map_or(Duration::ZERO, |outage| self.slowed(outage, jitter));
@@ -138,6 +140,10 @@ impl Ended<'_> {
         rest
     }
 
+    fn is_plugins_fault(&self) -> bool {
+        matches!(self.outcome, Outcome::Fault { blame: Blame::Plugin, .. })
+    }
+
     /// Whether the plugin named the time of its retry by itself, as one that polls does.
     fn is_scheduled_by_plugin(&self) -> bool {
         self.asked().is_some() && self.retry_after.is_none()
@@ -158,7 +164,9 @@ impl Ended<'_> {
 
     fn release_delay(&self, jitter: Jitter) -> Duration {
         let max = if self.is_failure() { self.policy.backoff.max } else { OVERLOAD_DELAY_MAX };
-        let backoff = Backoff { base: self.policy.pause, max: max.min(self.policy.backoff.max), jitter: 0.5 };
+        let base =
+            if self.is_plugins_fault() { self.policy.pause.max(self.policy.backoff.base) } else { self.policy.pause };
+        let backoff = Backoff { base, max: max.min(self.policy.backoff.max), jitter: 0.5 };
         self.before_expiry(backoff.delay(Attempt(self.past.releases().saturating_add(1)), jitter))
     }
 
@@ -288,6 +296,15 @@ mod tests {
         let past = after(Wait { failing_ms: 60_000, ..Wait::default() }, SECOND);
 
         assert_eq!(concluded(&retry(None), &past, None, |_| {}).wait.unwrap().failing_ms, 61_000);
+    }
+
+    #[test]
+    fn a_parked_versions_repeat_is_no_probe_before_its_backoff_but_a_missing_tokens_is() {
+        let past = after(Wait { releases: 5, ..Wait::default() }, SECOND);
+        let plain_ms = |outcome| concluded(&outcome, &past, None, |_| {}).wait.unwrap().plain_ms;
+
+        assert_eq!(plain_ms(fault(Reason::Trap, Blame::Plugin)), 32_000);
+        assert_eq!(plain_ms(fault(Reason::Denied, Blame::Host)), 0);
     }
 
     #[test]

@@ -54,6 +54,10 @@ impl Fault {
 #[derive(Debug, Default)]
 pub struct Health {
     succeeded: bool,
+    /// It has succeeded here, on another relay, or before a restart.
+    is_proven: bool,
+    /// It was denied a host or a secret before its first success in this process.
+    was_denied: bool,
     faults: Option<Streak>,
     /// The first new messages of the streak.
     messages: Vec<MessageId>,
@@ -68,10 +72,25 @@ pub struct Health {
 impl Health {
     /// Records a success, which clears all earlier faults.
     pub fn succeeded(&mut self) {
-        *self = Health { succeeded: true, ..Health::default() };
+        *self = Health { succeeded: true, is_proven: true, ..Health::default() };
     }
 
-    /// Whether this version ever delivered a message.
+    /// Notes that the version has delivered a message in another process. Unlike a success, that clears no faults.
+    #[doc(hidden)]
+    pub fn prove(&mut self) {
+        self.is_proven = !self.was_denied;
+    }
+
+    /// Records a denial, and returns whether it counts as a fault. This process may lack a secret that the others had, so their
+    /// successes no longer count.
+    #[doc(hidden)]
+    pub fn suspects_denial(&mut self) -> bool {
+        self.was_denied = !self.succeeded;
+        self.is_proven = self.succeeded;
+        self.was_denied
+    }
+
+    /// Whether this version has delivered a message in this process.
     pub fn has_succeeded(&self) -> bool {
         self.succeeded
     }
@@ -104,7 +123,7 @@ impl Health {
     /// version that has never succeeded it suggests a wrong setting, but only once it repeats or would be fatal.
     pub fn suspects_retry(&mut self, is_first_attempt: bool, is_final_attempt: bool) -> bool {
         self.unaided_retries = self.unaided_retries.saturating_add(is_first_attempt.into());
-        !self.succeeded && (is_final_attempt || self.unaided_retries >= MESSAGES_MAX)
+        !self.is_proven && (is_final_attempt || self.unaided_retries >= MESSAGES_MAX)
     }
 
     /// Returns whether a message may make its final attempt now, and counts it. A parked version whose faults have
@@ -127,7 +146,7 @@ impl Health {
     }
 
     pub fn is_parked(&self) -> bool {
-        self.faults.is_some_and(|faults| !self.succeeded || faults.messages >= MESSAGES_MAX)
+        self.faults.is_some_and(|faults| !self.is_proven || faults.messages >= MESSAGES_MAX)
     }
 
     /// Returns whether it keeps exhausting its CPU or memory, and so gets one call at a time.
@@ -172,6 +191,17 @@ mod tests {
 
         assert_eq!(health.record(new(1), now), Blame::Plugin);
         assert_eq!(health.admission(now), Admission::Trial);
+    }
+
+    #[test]
+    fn a_proof_from_another_process_blames_a_lone_message_but_not_many() {
+        let mut health = Health::default();
+        health.record(new(1), moment());
+
+        health.prove();
+
+        let blamed = [again(1), new(2), new(3)].map(|fault| health.record(fault, moment()));
+        assert_eq!(blamed, [Blame::Message, Blame::Message, Blame::Plugin]);
     }
 
     #[test]

@@ -9,5 +9,5 @@ mod once;
 mod shared;
 mod supervisor;
 
-pub use once::run_once;
+pub use once::deliver_all_once;
 pub use supervisor::Supervisor;

@@ -1,10 +1,10 @@
 //! `outboxd run --once` for all outboxes. One that fails doesn't stop the others, but it fails the command.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use futures::future::join_all;
+use outboxd_base::schedule::Schedule;
 use outboxd_relay::delivery::Stopped;
 use outboxd_relay::metrics::Recent;
 use tokio_util::sync::CancellationToken;
@@ -12,17 +12,23 @@ use tracing::{Instrument as _, error};
 
 use super::shared::{Shared, log_unpublished, span, worse};
 use crate::delivery::Delivery;
+use crate::loading::RequiredPlugins;
 use crate::once::deliver_due;
 use crate::outbox::OpenOutbox;
 use crate::process::logging;
 use outboxd_config::{Config, OutboxConfig, OutboxSource};
 
 /// Delivers what is due in every outbox, and says on stderr what came of it.
-pub async fn run_once(config: &Config, shutdown: &CancellationToken) -> anyhow::Result<Stopped> {
-    let mut delivery = Delivery::prepare(config, None, None, Duration::MAX).await?;
+pub async fn deliver_all_once(
+    config: &Config,
+    required: RequiredPlugins,
+    shutdown: &CancellationToken,
+) -> anyhow::Result<Stopped> {
+    let mut delivery = Delivery::prepare(config, None, None, required)?;
     let shared = Shared::new(config, &delivery);
     shared.protect_all().await;
     let entries = join_all(config.outboxes.iter().map(|source| run_entry(&shared, source, shutdown))).await;
+    shutdown.run_until_cancelled(delivery.loading.ended()).await;
     delivery.finish_traces().await;
 
     let (total, mut stopped, mut failed) = (Recent::default(), Stopped::Drained, Vec::new());
@@ -39,7 +45,7 @@ pub async fn run_once(config: &Config, shutdown: &CancellationToken) -> anyhow::
     failed.extend(unnamed.map(|schedule| format!("schedule {:?}", schedule.name)));
     logging::say(&format!("outboxd: {}", total.summary()));
     match failed.as_slice() {
-        [] => Ok(stopped),
+        [] => delivery.loading.check_required().map(|()| stopped).map_err(anyhow::Error::msg),
         [one] => bail!("{one} failed; see the log above"),
         [first, others @ ..] => bail!("{first} and {} more failed; see the log above", others.len()),
     }
@@ -74,10 +80,10 @@ async fn run_outbox(shared: Arc<Shared>, settings: OutboxConfig, shutdown: Cance
     let result: anyhow::Result<Stopped> = async {
         let open = shared.open(&settings).await.with_context(|| format!("cannot open {}", settings.described()))?;
         let open = &*outbox.insert(open);
-        let mut schedules = shared.handlers.schedules();
-        schedules.retain(|schedule| schedule.names(&settings.name) && settings.placement.is_none());
+        let is_own = |schedule: &Schedule| schedule.names(&settings.name) && settings.placement.is_none();
         let relay = shared.relay(open, &settings.name.as_str().into());
-        let (stopped, scheduled) = deliver_due(open, &relay, &*shared.handlers, &schedules, &shutdown).await?;
+        let (stopped, scheduled) =
+            deliver_due(open, &relay, &*shared.handlers, &shared.loading, is_own, &shutdown).await?;
         scheduled.map(|()| stopped)
     }
     .await;

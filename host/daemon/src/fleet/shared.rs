@@ -7,6 +7,7 @@ use futures::future::join_all;
 use outboxd_base::handler::Handlers;
 use outboxd_base::schedule::Schedule;
 use outboxd_core::connection::SeenAddresses;
+use outboxd_plugin::PluginHost;
 use outboxd_relay::delivery::{Relay, Slots, Stopped};
 use outboxd_relay::metrics::FleetMetrics;
 use outboxd_store::{Notify, Prepare, ServerOptions, Servers, Store, StoreError, StoreOptions};
@@ -15,6 +16,7 @@ use tracing::{Span, error, error_span, info, warn};
 
 use crate::delivery::Delivery;
 use crate::discovery::Watcher;
+use crate::loading::Loading;
 use crate::open::warn_of_old_version;
 use crate::options::outbox_options;
 use crate::outbox::OpenOutbox;
@@ -27,6 +29,8 @@ pub struct Shared {
     pub config: Config,
     pub handlers: Arc<dyn Handlers>,
     pub metrics: Arc<FleetMetrics>,
+    pub loading: Loading,
+    plugins: Arc<PluginHost>,
     servers: Servers,
     /// The addresses that plugins cannot reach. Every connection attempt adds to them.
     databases: SeenAddresses,
@@ -40,6 +44,8 @@ impl Shared {
             config: config.clone(),
             handlers: delivery.handlers.clone(),
             metrics: Arc::default(),
+            loading: delivery.loading.clone(),
+            plugins: delivery.plugins.clone(),
             servers: Servers::new(ServerOptions { connections_max, poll_interval }),
             databases: delivery.databases.clone(),
             slots: Slots::new(crate::options::relay_options(config).calls_max()),
@@ -78,7 +84,7 @@ impl Shared {
         self.prepare(outbox).await?;
         outboxd_admin::operations::environment::check(&*store.admin, self.config.environment.as_deref()).await?;
         self.databases.add(store.addresses.iter().copied());
-        Ok(OpenOutbox::new(store, self.handlers.clone(), &self.config))
+        Ok(OpenOutbox::new(Some(&outbox.name), store, &self.plugins, self.handlers.clone(), &self.config))
     }
 
     /// A role that may not migrate, or a table that stays locked, stops no outbox whose schema is new enough to deliver.

@@ -10,76 +10,98 @@ use std::time::{Instant, SystemTime};
 use hmac::{Hmac, Mac};
 use outboxd_files::{ENGINE, Executable};
 use sha2::{Digest, Sha256};
+use tokio::task::{JoinError, spawn_blocking};
 use tracing::{debug, info, warn};
 use wasmtime::Engine;
 use wasmtime::component::Component;
 
 use super::{Cache, write_atomically};
 use crate::compile::error_chain;
-
-/// Why a cached artefact cannot be used.
-enum Unusable {
-    Absent,
-    /// It was modified, truncated or is unreadable. Recompiling may help.
-    Broken(io::Error),
-    /// It is intact, but the engine rejects it. Recompiling would not help.
-    Refused(String),
-}
+use crate::rejection::Rejection;
 
 impl Cache {
     /// Returns the compiled component. It is shared with the versions that already use it, or else loaded from disk, and
-    /// compiled only on a cache miss.
-    pub(crate) fn component(&self, engine: &Engine, executable: &Executable) -> Result<Arc<Component>, String> {
-        let in_use = self.in_use.lock().get(&executable.sha256).and_then(|component| component.upgrade());
-        if let Some(component) = in_use.filter(|component| Engine::same(component.engine(), engine)) {
+    /// compiled only on a cache miss. If the future is dropped, a compilation that has started still fills the cache.
+    pub(crate) async fn component(
+        self: &Arc<Self>,
+        engine: &Engine,
+        executable: &Executable,
+    ) -> Result<Arc<Component>, Rejection> {
+        let file = file_name(engine, executable);
+        let path = self.dir.as_ref().map(|dir| dir.join(&file));
+        let shared = self.in_use.lock().entry(file).or_default().clone();
+        let mut shared = shared.lock_owned().await;
+        if let Some(component) = shared.upgrade().filter(|component| Engine::same(component.engine(), engine)) {
             return Ok(component);
         }
-        let component = Arc::new(self.load_or_compile(engine, executable)?);
-        let mut in_use = self.in_use.lock();
-        in_use.retain(|_, component| component.strong_count() > 0);
-        in_use.insert(executable.sha256, Arc::downgrade(&component));
-        Ok(component)
-    }
-
-    fn load_or_compile(&self, engine: &Engine, executable: &Executable) -> Result<Component, String> {
-        let path = self.dir.join(format!("{}.cwasm", name(engine, executable)));
-        match self.load(engine, &path) {
-            Ok(component) => return Ok(component),
-            Err(Unusable::Refused(why)) => return Err(why),
-            Err(Unusable::Absent) => {}
-            Err(Unusable::Broken(error)) => {
-                warn!("compiled plugin {path:?} is unusable, recompiling: {error}")
+        let mut share = move |component| {
+            let component = Arc::new(component);
+            *shared = Arc::downgrade(&component);
+            component
+        };
+        let failed = |error: JoinError| format!("the compiler failed, please report it: {error}");
+        if let Some(path) = path.clone() {
+            let cache = self.clone();
+            let engine = engine.clone();
+            if let Some(component) =
+                spawn_blocking(move || cache.load_if_usable(&engine, &path)).await.map_err(failed)?
+            {
+                return Ok(share(component));
             }
         }
-        let _one_at_a_time = self.compiling.lock();
+        let permit = self.queue.acquire(executable.bytes.len()).await;
+        let cache = self.clone();
+        let engine = engine.clone();
+        let executable = executable.clone();
+        let compiled = spawn_blocking(move || {
+            let _permit = permit;
+            cache.compile(&engine, &executable, path.as_deref()).map(share)
+        });
+        compiled.await.map_err(failed)?
+    }
+
+    fn compile(&self, engine: &Engine, executable: &Executable, path: Option<&Path>) -> Result<Component, Rejection> {
         if executable.sha256 == ENGINE.sha256 {
             info!("compiling the JavaScript engine, which is cached for later starts");
         }
         let started = Instant::now();
         let artefact = self.compiler.compile(engine, &executable.bytes)?;
         metrics::histogram!("outboxd_plugin_compile_seconds").record(started.elapsed().as_secs_f64());
-        let not_kept = |error| format!("cannot write the compiled plugin to {:?}: {error}", self.dir);
-        self.keep(&path, &artefact).map_err(not_kept)?;
-        self.load(engine, &path).map_err(|unusable| match unusable {
-            Unusable::Refused(why) => why,
-            Unusable::Broken(error) => not_kept(error),
-            Unusable::Absent => not_kept(io::ErrorKind::NotFound.into()),
-        })
+        let cached = path.and_then(|path| {
+            let kept = self.keep(path, &artefact);
+            kept.inspect_err(|error| {
+                warn!("cannot write the compiled plugin {path:?}: {error}; the next start compiles it again")
+            })
+            .ok()?;
+            self.load(engine, path).ok()
+        });
+        self.evict();
+        let loaded = cached.map_or_else(|| load_authentic(engine, Authentic::Bytes(&artefact)), Ok);
+        loaded.map_err(|error| format!("it needs more than this host provides: {}", error_chain(&error)).into())
     }
 
-    fn load(&self, engine: &Engine, path: &Path) -> Result<Component, Unusable> {
-        let broken = |error: io::Error| match error.kind() {
-            io::ErrorKind::NotFound => Unusable::Absent,
-            _ => Unusable::Broken(error),
+    fn load_if_usable(&self, engine: &Engine, path: &Path) -> Option<Component> {
+        let log = |error: &io::Error| {
+            if error.kind() != io::ErrorKind::NotFound {
+                warn!("compiled plugin {path:?} is unusable, recompiling: {error}");
+            }
         };
-        let expected = fs::read(path.with_extension("mac")).map_err(broken)?;
-        let mac = self.mac_of_file(path).map_err(broken)?;
-        mac.verify_slice(&expected).map_err(|_| broken(io::Error::other("its HMAC does not match")))?;
+        self.load(engine, path).inspect_err(log).ok()
+    }
+
+    /// Maps the file, so that only the code that runs takes memory. A `noexec` mount forbids that, so it is then copied.
+    fn load(&self, engine: &Engine, path: &Path) -> io::Result<Component> {
+        let expected = fs::read(path.with_extension("mac"))?;
+        let verify =
+            |mac: Hmac<Sha256>| mac.verify_slice(&expected).map_err(|_| io::Error::other("its HMAC does not match"));
+        verify(self.mac_of_file(path)?)?;
         // The modification time records the last use, which eviction goes by.
         fs::File::open(path).and_then(|file| file.set_modified(SystemTime::now())).ok();
         debug!("compiled plugin {path:?} loaded");
-        load_authenticated(engine, path).map_err(|error| {
-            Unusable::Refused(format!("it needs more than this host provides: {}", error_chain(&error)))
+        load_authentic(engine, Authentic::File(path)).or_else(|_| {
+            let bytes = fs::read(path)?;
+            verify(self.mac(path).chain_update(&bytes))?;
+            load_authentic(engine, Authentic::Bytes(&bytes)).map_err(|error| io::Error::other(error_chain(&error)))
         })
     }
 
@@ -102,23 +124,33 @@ impl Cache {
     }
 }
 
-/// Maps a compiled component whose HMAC has just been verified.
+/// An artefact that the compiler has just returned, or whose HMAC has just been verified.
+enum Authentic<'a> {
+    File(&'a Path),
+    Bytes(&'a [u8]),
+}
+
 #[allow(unsafe_code)]
-fn load_authenticated(engine: &Engine, path: &Path) -> wasmtime::Result<Component> {
-    // SAFETY: this binary produced the file with `precompile_component`. It is in a folder that only this user can
-    // access, and its HMAC has been verified over its whole content with a key from that folder. The file is never
-    // written in place, so the mapping does not change. wasmtime checks that its version and settings match.
-    unsafe { Component::deserialize_file(engine, path) }
+fn load_authentic(engine: &Engine, artefact: Authentic) -> wasmtime::Result<Component> {
+    // SAFETY: this binary produced the artefact with `precompile_component`. If it was stored, that was in a folder that
+    // only this user can access, and its HMAC has been verified over its whole content with a key from that folder. A file
+    // is never written in place, so the mapping does not change. wasmtime checks that its version and settings match.
+    unsafe {
+        match artefact {
+            Authentic::File(path) => Component::deserialize_file(engine, path),
+            Authentic::Bytes(bytes) => Component::deserialize(engine, bytes),
+        }
+    }
 }
 
 /// Returns the cache key: the content, the engine's settings, and the full wasmtime version. The engine itself checks
 /// only the major version, but a patch release may fix a compiler bug.
-fn name(engine: &Engine, executable: &Executable) -> String {
+fn file_name(engine: &Engine, executable: &Executable) -> String {
     let mut settings = StableHasher(Sha256::new());
     engine.precompile_compatibility_hash().hash(&mut settings);
     settings.0.update(env!("CARGO_PKG_VERSION"));
     settings.0.update(env!("OUTBOXD_WASMTIME"));
-    format!("{}-{}", hex::encode(executable.sha256), &hex::encode(settings.0.finalize())[..32])
+    format!("{}-{}.cwasm", hex::encode(executable.sha256), &hex::encode(settings.0.finalize())[..32])
 }
 
 /// A hasher whose result is the same in every process.
@@ -148,23 +180,42 @@ mod tests {
         Content::new(wat::parse_str("(component (core module (func)))").unwrap().into(), None).executable
     }
 
-    #[test]
-    fn a_component_is_compiled_once_and_then_loaded() {
-        let dir = tempfile::tempdir().unwrap();
-        let cache = Cache::open(dir.path(), Compiler::InProcess).unwrap();
-
-        cache.component(&engine(), &content()).unwrap();
-
-        let path = dir.path().join(format!("{}.cwasm", name(&engine(), &content())));
-        assert!(Cache::open(dir.path(), Compiler::InProcess).unwrap().load(&engine(), &path).is_ok());
+    fn open(dir: &Path) -> Arc<Cache> {
+        Arc::new(Cache::open(Some(dir), Compiler::InProcess))
     }
 
-    #[test]
-    fn an_artefact_that_was_touched_or_renamed_is_never_loaded() {
+    #[tokio::test]
+    async fn each_compilation_trims_the_cache_and_keeps_what_is_in_use() {
         let dir = tempfile::tempdir().unwrap();
-        let cache = Cache::open(dir.path(), Compiler::InProcess).unwrap();
-        cache.component(&engine(), &content()).unwrap();
-        let path = dir.path().join(format!("{}.cwasm", name(&engine(), &content())));
+        let cache = open(dir.path());
+        let _running = cache.component(&engine(), &content()).await.unwrap();
+        let in_use = dir.path().join(file_name(&engine(), &content()));
+        fs::File::open(&in_use).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        let replaced = dir.path().join("replaced.cwasm");
+        fs::File::create(&replaced).unwrap().set_len(crate::cache::BYTES_MAX + 1).unwrap();
+
+        cache.component(&engine(), &Executable::new(wat::parse_str("(component)").unwrap().into())).await.unwrap();
+
+        assert!(in_use.exists() && !replaced.exists());
+    }
+
+    #[tokio::test]
+    async fn a_component_is_compiled_once_and_then_loaded() {
+        let dir = tempfile::tempdir().unwrap();
+        let cache = open(dir.path());
+
+        cache.component(&engine(), &content()).await.unwrap();
+
+        let path = dir.path().join(file_name(&engine(), &content()));
+        assert!(open(dir.path()).load(&engine(), &path).is_ok());
+    }
+
+    #[tokio::test]
+    async fn an_artefact_that_was_touched_or_renamed_is_never_loaded() {
+        let dir = tempfile::tempdir().unwrap();
+        let cache = open(dir.path());
+        cache.component(&engine(), &content()).await.unwrap();
+        let path = dir.path().join(file_name(&engine(), &content()));
         let other = dir.path().join("other.cwasm");
         fs::copy(&path, &other).unwrap();
         fs::copy(path.with_extension("mac"), other.with_extension("mac")).unwrap();
@@ -176,7 +227,7 @@ mod tests {
 
         assert!(cache.load(&engine(), &path).is_err());
         assert!(cache.load(&engine(), &other).is_err());
-        assert!(cache.component(&engine(), &content()).is_ok());
+        assert!(cache.component(&engine(), &content()).await.is_ok());
         assert!(cache.load(&engine(), &path).is_ok());
     }
 }

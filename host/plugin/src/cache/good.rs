@@ -23,10 +23,9 @@ const IMPORTS: &[u8] = b"\0imp";
 impl Cache {
     /// Saves a validated plugin as the last good version.
     pub(crate) fn save_last_good(&self, folder: &Path, name: &str, content: &Content) -> io::Result<()> {
-        if self.is_good(folder, name, content) {
+        let Some(path) = self.good(folder, name).filter(|_| !self.is_good(folder, name, content)) else {
             return Ok(());
-        }
-        let path = self.good(folder, name);
+        };
         let code = self.mac_of_content(&path, content).finalize().into_bytes();
         let Content { component, manifest, signature, .. } = content;
         let texts = [manifest, signature].map(|text| text.as_deref().unwrap_or_default().as_bytes());
@@ -35,15 +34,19 @@ impl Cache {
 
     /// Returns whether this content is the last good version.
     pub(crate) fn is_good(&self, folder: &Path, name: &str, content: &Content) -> bool {
-        let path = self.good(folder, name);
+        let Some(path) = self.good(folder, name) else { return false };
         let mut code = [0; 32];
         let read = fs::File::open(&path).and_then(|mut file| file.read_exact(&mut code));
         read.is_ok() && self.mac_of_content(&path, content).verify_slice(&code).is_ok()
     }
 
+    pub(crate) fn has_last_good(&self, folder: &Path, name: &str) -> bool {
+        self.good(folder, name).is_some_and(|path| path.exists())
+    }
+
     /// Returns a plugin's last good version, if one was saved and its HMAC matches.
     pub(crate) fn last_good(&self, folder: &Path, name: &str) -> Option<Content> {
-        let path = self.good(folder, name);
+        let path = self.good(folder, name)?;
         let bytes = Bytes::from(fs::read(&path).ok()?);
         let (code, content) = (bytes.get(..32)?, parse(bytes.slice(32..))?);
         self.mac_of_content(&path, &content).verify_slice(code).ok()?;
@@ -52,13 +55,15 @@ impl Cache {
 
     /// Deletes the saved version of a removed plugin, so that it does not come back.
     pub(crate) fn remove_last_good(&self, folder: &Path, name: &str) {
-        fs::remove_file(self.good(folder, name)).ok();
+        if let Some(path) = self.good(folder, name) {
+            fs::remove_file(path).ok();
+        }
     }
 
     /// Deletes the saved versions of a folder's plugins, except those that are still `there`.
     pub(crate) fn retain_last_good(&self, folder: &Path, there: impl Fn(&str) -> bool) {
         let suffix = format!("-{}.good", folder_id(folder));
-        let Ok(entries) = fs::read_dir(&self.versions) else { return };
+        let Some(Ok(entries)) = self.versions.as_ref().map(fs::read_dir) else { return };
         for entry in entries.flatten() {
             let file = entry.file_name();
             let name = file.to_str().and_then(|file| file.strip_suffix(&suffix));
@@ -70,15 +75,16 @@ impl Cache {
 
     /// Records that a version was rolled back, so that a restart does not load it.
     pub(crate) fn mark_bad(&self, folder: &Path, name: &str, digest: &str) -> io::Result<()> {
-        write_atomically(&self.good(folder, name).with_extension("bad"), digest.as_bytes())
+        self.good(folder, name).map_or(Ok(()), |path| write_atomically(&path.with_extension("bad"), digest.as_bytes()))
     }
 
     pub(crate) fn is_bad(&self, folder: &Path, name: &str, digest: &str) -> bool {
-        fs::read(self.good(folder, name).with_extension("bad")).is_ok_and(|marked| marked == digest.as_bytes())
+        let marked = self.good(folder, name).and_then(|path| fs::read(path.with_extension("bad")).ok());
+        marked.is_some_and(|marked| marked == digest.as_bytes())
     }
 
-    fn good(&self, folder: &Path, name: &str) -> PathBuf {
-        self.versions.join(format!("{name}-{}.good", folder_id(folder)))
+    fn good(&self, folder: &Path, name: &str) -> Option<PathBuf> {
+        Some(self.versions.as_ref()?.join(format!("{name}-{}.good", folder_id(folder))))
     }
 
     /// Authenticates the component by its digest, which avoids hashing it again. A built-in component is covered only
@@ -146,7 +152,7 @@ mod tests {
     #[test]
     fn the_last_good_plugin_comes_back_as_it_was_and_only_from_its_own_folder() {
         let dir = tempfile::tempdir().unwrap();
-        let cache = Cache::open(dir.path(), Compiler::InProcess).unwrap();
+        let cache = Cache::open(Some(dir.path()), Compiler::InProcess);
         let (here, elsewhere) = (Path::new("/here"), Path::new("/elsewhere"));
         for manifest in [None, Some(String::new()), Some("topics = [\"a\"]".to_string())] {
             for signature in [None, Some("signed".to_string())] {
@@ -162,11 +168,11 @@ mod tests {
     #[test]
     fn a_kept_plugin_that_was_touched_does_not_come_back() {
         let dir = tempfile::tempdir().unwrap();
-        let cache = Cache::open(dir.path(), Compiler::InProcess).unwrap();
+        let cache = Cache::open(Some(dir.path()), Compiler::InProcess);
         let folder = Path::new("/here");
         let content = Content::new("component".into(), Some("topics = []".into())).signed(Some("signed".into()));
         cache.save_last_good(folder, "shop", &content).unwrap();
-        let path = cache.good(folder, "shop");
+        let path = cache.good(folder, "shop").unwrap();
         let whole = fs::read(&path).unwrap();
 
         for at in 0..whole.len() {

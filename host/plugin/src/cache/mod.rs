@@ -2,13 +2,14 @@
 
 mod compiled;
 mod good;
+mod queue;
 
 use std::collections::HashMap;
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use hmac::{Hmac, KeyInit, Mac};
@@ -17,77 +18,61 @@ use sha2::Sha256;
 use tracing::{debug, warn};
 use wasmtime::component::Component;
 
+use self::queue::CompileQueue;
 use crate::compile::Compiler;
 
 /// Caches compiled components to speed up startup, and stores each plugin's last good version.
 ///
 /// Cached machine code runs without further checks, so it must not be forgeable. The folder is private to the relay's
 /// user, each artefact has an HMAC, and its name covers the content, the engine's settings and the wasmtime version. On
-/// any mismatch, the component is recompiled.
+/// any mismatch, the component is recompiled. No fault of the folder keeps a plugin from loading.
 pub(crate) struct Cache {
-    dir: PathBuf,
+    /// The folder of the compiled components, if there is a usable one.
+    dir: Option<PathBuf>,
     /// The folder of the last good versions.
-    versions: PathBuf,
+    versions: Option<PathBuf>,
     key: [u8; 32],
     compiler: Compiler,
-    /// Held during compilation, so that a folder of new plugins does not take every core.
-    compiling: Mutex<()>,
-    /// The components that loaded versions use, by the SHA-256 of their bytes.
-    in_use: Mutex<HashMap<[u8; 32], Weak<Component>>>,
-    temporary: Vec<tempfile::TempDir>,
+    queue: CompileQueue,
+    /// The components that are loading or loaded, by their file's name.
+    in_use: Mutex<HashMap<String, SharedComponent>>,
 }
 
-/// Compiled plugins that were unused for this long are evicted when the cache is opened.
+/// Locked while the component is loading, so that the versions that share it load it only once.
+type SharedComponent = Arc<tokio::sync::Mutex<Weak<Component>>>;
+
+/// Compiled plugins that were unused for this long are evicted.
 const UNUSED_MAX: Duration = Duration::from_secs(30 * 86_400);
 /// Beyond this total size, the least recently used are evicted too. Bytes.
 const BYTES_MAX: u64 = 1 << 30;
 
 impl Cache {
-    /// Opens the cache in `dir`. If `dir` is `None` or unusable, it falls back to a temporary folder.
-    pub(crate) fn open_or_temporary(dir: Option<&Path>, compiler: Compiler) -> Result<Cache, String> {
-        if let Some(dir) = dir {
-            match Cache::open(dir, compiler.clone()) {
-                Ok(cache) => return Ok(cache),
-                Err(error) => warn!("{error}; plugins are compiled at every start"),
+    /// Opens or creates the cache in `dir`. If `dir` is `None` or unusable, nothing is stored.
+    pub(crate) fn open(dir: Option<&Path>, compiler: Compiler) -> Cache {
+        let opened = dir.and_then(|dir| match open_private(dir) {
+            Ok(key) => Some((dir.to_path_buf(), key)),
+            Err(error) => {
+                warn!("cannot cache compiled plugins in {dir:?}: {error}; plugins are compiled at every start");
+                None
             }
-        }
-        let temporary =
-            tempfile::tempdir().map_err(|error| format!("no temporary folder for compiled plugins: {error}"))?;
-        let cache = Cache::open(temporary.path(), compiler)?;
-        Ok(Cache { temporary: vec![temporary], ..cache })
+        });
+        let (dir, key) = opened.unzip();
+        let key = key.unwrap_or_default();
+        Cache { versions: dir.clone(), dir, key, compiler, queue: CompileQueue::default(), in_use: Mutex::default() }
     }
 
     /// Returns a cache that neither uses nor changes the last good versions of relays.
-    pub(crate) fn without_versions(mut self) -> Result<Cache, String> {
-        let empty = tempfile::tempdir().map_err(|error| format!("cannot create a temporary folder: {error}"))?;
-        self.versions = empty.path().into();
-        self.temporary.push(empty);
-        Ok(self)
+    pub(crate) fn without_versions(self) -> Cache {
+        Cache { versions: None, ..self }
     }
 
-    /// Opens or creates the cache folder.
-    pub(crate) fn open(dir: &Path, compiler: Compiler) -> Result<Cache, String> {
-        let explain = |error: io::Error| format!("cannot cache compiled plugins in {dir:?}: {error}");
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(explain)?;
-        let meta = fs::metadata(dir).map_err(explain)?;
-        let own = outboxd_base::platform::user_id().unwrap_or(meta.uid());
-        if meta.uid() != own {
-            return Err(format!("cannot cache compiled plugins in {dir:?}: it belongs to another user"));
-        }
-        if meta.mode() & 0o077 != 0 {
-            fs::set_permissions(dir, fs::Permissions::from_mode(0o700)).map_err(explain)?;
-        }
-        let key = key(&dir.join("key")).map_err(explain)?;
-        let (compiling, in_use) = Default::default();
-        let cache =
-            Cache { dir: dir.into(), versions: dir.into(), key, compiler, compiling, in_use, temporary: vec![] };
-        cache.evict();
-        Ok(cache)
-    }
-
-    /// Deletes old artefacts and abandoned temporary files. A mapped file stays readable after it is deleted.
-    fn evict(&self) {
-        let Ok(entries) = fs::read_dir(&self.dir) else { return };
+    /// Deletes old artefacts that this process does not use, and abandoned temporary files. Another process can still read
+    /// a file that it has mapped.
+    pub(crate) fn evict(&self) {
+        self.in_use.lock().retain(|_, shared| {
+            Arc::strong_count(shared) > 1 || shared.try_lock().is_ok_and(|component| component.strong_count() > 0)
+        });
+        let Some(Ok(entries)) = self.dir.as_ref().map(fs::read_dir) else { return };
         let mut artefacts: Vec<(SystemTime, u64, PathBuf)> = vec![];
         for entry in entries.flatten() {
             let (path, Ok(meta)) = (entry.path(), entry.metadata()) else { continue };
@@ -105,7 +90,8 @@ impl Cache {
         let mut bytes = 0;
         for (used, size, path) in artefacts {
             bytes += size;
-            if bytes > BYTES_MAX || used.elapsed().is_ok_and(|age| age > UNUSED_MAX) {
+            let is_in_use = self.in_use.lock().contains_key(&*path.file_name().unwrap_or_default().to_string_lossy());
+            if !is_in_use && (bytes > BYTES_MAX || used.elapsed().is_ok_and(|age| age > UNUSED_MAX)) {
                 debug!("evicted compiled plugin {path:?}: it has not been used recently, or the cache is full");
                 fs::remove_file(path.with_extension("mac")).ok();
                 fs::remove_file(path).ok();
@@ -118,6 +104,19 @@ impl Cache {
         let mac = Hmac::<Sha256>::new_from_slice(&self.key).expect("HMAC takes keys of any length");
         mac.chain_update(path.file_name().unwrap_or_default().as_encoded_bytes()).chain_update([0])
     }
+}
+
+/// Makes sure that only this user can access the folder, and returns its key.
+fn open_private(dir: &Path) -> io::Result<[u8; 32]> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    let meta = fs::metadata(dir)?;
+    if outboxd_base::platform::user_id().is_some_and(|own| own != meta.uid()) {
+        return Err(io::Error::other("it belongs to another user"));
+    }
+    if meta.mode() & 0o077 != 0 {
+        fs::set_permissions(dir, fs::Permissions::from_mode(0o700))?;
+    }
+    key(&dir.join("key"))
 }
 
 /// Returns the folder's HMAC key, and creates it on first use.
@@ -175,7 +174,7 @@ mod tests {
                 .unwrap();
         }
 
-        Cache::open(dir.path(), Compiler::InProcess).unwrap();
+        Cache::open(Some(dir.path()), Compiler::InProcess).evict();
 
         assert!(used.exists());
         assert!(!unused.exists() && !unused.with_extension("mac").exists());
@@ -185,7 +184,7 @@ mod tests {
     fn the_folder_and_its_key_are_private() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("cache");
-        Cache::open(&path, Compiler::InProcess).unwrap();
+        Cache::open(Some(&path), Compiler::InProcess);
 
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o700);
         assert_eq!(fs::metadata(path.join("key")).unwrap().mode() & 0o777, 0o600);

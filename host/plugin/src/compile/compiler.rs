@@ -9,12 +9,14 @@ use std::time::{Duration, Instant};
 use outboxd_base::platform;
 use outboxd_core::safe_text;
 use outboxd_files::COMPONENT_BYTES_MAX;
-use rustix::process::{Resource, Rlimit, nice, setrlimit};
+use rustix::process::{Resource, Rlimit, setrlimit};
 use wasmtime::Engine;
 
 use super::component::error_chain;
 use super::config::strict_config;
+use super::proposals::unsupported;
 use super::segments::without_empty_segments;
+use crate::rejection::Rejection;
 
 /// The internal subcommand that runs the compiler: `outboxd compile-plugin MEMORY CPU`.
 const SUBCOMMAND: &str = "compile-plugin";
@@ -31,7 +33,7 @@ pub enum Compiler {
     Child(ChildCompiler),
 }
 
-/// A compiler process. It runs at low priority, without configuration, secrets or environment variables.
+/// A compiler process. It runs without configuration, secrets or environment variables.
 #[derive(Clone, Debug)]
 pub struct ChildCompiler {
     /// A program whose `main` begins with [`child_main`].
@@ -51,9 +53,9 @@ impl Compiler {
     }
 
     /// Compiles a component to a native artefact.
-    pub(crate) fn compile(&self, engine: &Engine, bytes: &[u8]) -> Result<Vec<u8>, String> {
+    pub(crate) fn compile(&self, engine: &Engine, bytes: &[u8]) -> Result<Vec<u8>, Rejection> {
         match self {
-            Compiler::InProcess => compile(engine, bytes),
+            Compiler::InProcess => Ok(compile(engine, bytes)?),
             Compiler::Child(child) => child.compile(bytes),
         }
     }
@@ -65,9 +67,10 @@ impl ChildCompiler {
         ChildCompiler { program, memory: 4 << 30, cpu: Duration::from_secs(120), wall: Duration::from_secs(600) }
     }
 
-    fn compile(&self, bytes: &[u8]) -> Result<Vec<u8>, String> {
-        let mut child =
-            self.spawn().map_err(|error| format!("cannot start the compiler {:?}: {error}", self.program))?;
+    fn compile(&self, bytes: &[u8]) -> Result<Vec<u8>, Rejection> {
+        let mut child = self
+            .spawn()
+            .map_err(|error| Rejection::Transient(format!("cannot start the compiler {:?}: {error}", self.program)))?;
         let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
         let (status, artefact, diagnostics) = std::thread::scope(|scope| {
             scope.spawn(move || {
@@ -82,11 +85,12 @@ impl ChildCompiler {
         let diagnostics = safe_text(String::from_utf8_lossy(&diagnostics).trim(), 1 << 10);
         match status {
             Some(status) if status.success() && !artefact.is_empty() => Ok(artefact),
-            Some(status) if status.code() == Some(1) && !diagnostics.is_empty() => Err(diagnostics),
+            Some(status) if status.code() == Some(1) && !diagnostics.is_empty() => Err(diagnostics.into()),
             Some(status) => {
-                Err(format!("it exceeds the compiler's limits: {}", self.describe_exit(status, &diagnostics)))
+                let exit = self.describe_exit(status, &diagnostics);
+                Err(Rejection::Transient(format!("it exceeds the compiler's limits: {exit}")))
             }
-            None => Err(format!("it cannot be compiled within {} s", self.wall.as_secs())),
+            None => Err(Rejection::Transient(format!("it cannot be compiled within {} s", self.wall.as_secs()))),
         }
     }
 
@@ -125,7 +129,9 @@ fn compile(engine: &Engine, bytes: &[u8]) -> Result<Vec<u8>, String> {
     let compiled = std::panic::catch_unwind(std::panic::AssertUnwindSafe(compile));
     match compiled {
         Ok(Ok(artefact)) => Ok(artefact),
-        Ok(Err(error)) => Err(format!("it cannot be compiled: {}", error_chain(&error))),
+        Ok(Err(error)) => {
+            Err(format!("it cannot be compiled: {}", unsupported(bytes).unwrap_or_else(|| error_chain(&error))))
+        }
         Err(_) => Err("the compiler panicked on it, please report it".into()),
     }
 }
@@ -186,10 +192,8 @@ fn apply_limits(memory: u64, cpu: u64) -> io::Result<()> {
     limit(Resource::Cpu, cpu)?;
     limit(Resource::Core, 0)?;
     limit(Resource::Fsize, 0)?;
-    // Die with the relay, and yield the CPU to it.
-    platform::die_with_parent()?;
-    nice(10)?;
-    Ok(())
+    // It keeps the relay's priority. At a lower one it would starve on a busy host, while messages wait for it.
+    platform::die_with_parent()
 }
 
 fn compile_stdin() -> Result<(), String> {

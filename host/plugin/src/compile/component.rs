@@ -10,7 +10,7 @@ use wasmtime::component::Component;
 const PACKAGE: &str = "outboxd:plugin/";
 const HANDLER: &str = "outboxd:plugin/handler@";
 /// The interface version that this host implements, as shown in errors.
-const CONTRACT_VERSION: &str = "1.2";
+const CONTRACT_VERSION: &str = "1.3";
 const CONTRACT_MAJOR: &str = "1";
 
 /// The two kinds of WebAssembly.
@@ -138,6 +138,13 @@ pub fn error_chain(error: &impl std::fmt::Display) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn errors_name_the_version_of_the_contract() {
+        let package = format!("package outboxd:plugin@{CONTRACT_VERSION}.");
+
+        assert!(include_str!("../../../../wit/v1/plugin.wit").contains(&package));
+    }
 
     #[test]
     fn bytes_that_are_no_component_are_named() {

@@ -3,6 +3,7 @@
 mod compiler;
 mod component;
 mod config;
+mod proposals;
 mod segments;
 
 pub use compiler::{ChildCompiler, Compiler, child_main};

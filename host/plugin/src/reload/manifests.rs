@@ -1,5 +1,6 @@
 //! Reads what each manifest in the folder subscribes to, whether or not its plugin loads.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -33,6 +34,15 @@ pub struct ManifestFile {
     pub(super) declared: Declared,
     /// None for a dangling link.
     pub(super) identity: Option<Identity>,
+    /// None if it is invalid.
+    pub(super) destination: Option<Destination>,
+}
+
+/// What a manifest says about where its messages go.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Destination {
+    pub(super) settings: BTreeMap<String, String>,
+    pub(super) hosts: Vec<String>,
 }
 
 /// Why a manifest does not tell which topics its plugin wants.
@@ -50,6 +60,10 @@ pub enum Flaw {
 
 /// The device, inode, size and modification time of a file. A rename keeps all of them.
 pub(super) type Identity = (u64, u64, u64, i64, i64);
+
+pub(super) fn identity_of(path: &Path) -> Option<Identity> {
+    fs::metadata(path).ok().map(|meta| (meta.dev(), meta.ino(), meta.size(), meta.mtime(), meta.mtime_nsec()))
+}
 
 impl ManifestFile {
     /// The plugin's name, which starts the topics of its copies.
@@ -82,8 +96,7 @@ impl ManifestRules {
         let file = path.file_name()?.to_string_lossy();
         let stem = file.strip_suffix(".toml").filter(|stem| !stem.is_empty() && !stem.starts_with(['.', '_']))?;
         let invalid = |why: String| Flaw::Invalid(format!("{}: {why}", one_line(&file, 300)));
-        let identity = fs::metadata(path).ok();
-        let identity = identity.map(|meta| (meta.dev(), meta.ino(), meta.size(), meta.mtime(), meta.mtime_nsec()));
+        let identity = identity_of(path);
         let (text, manifest) = match read_regular(path, MANIFEST_BYTES_MAX).and_then(input::text) {
             Ok(text) => {
                 let manifest = match why_no_manifest(&text, has_code(path)) {
@@ -104,7 +117,11 @@ impl ManifestRules {
             Ok(manifest) => Declared::of(stem, manifest),
             Err(_) => guess(valid_name(stem), &text),
         };
-        Some(ManifestFile { path: path.into(), flaw: manifest.err(), declared, identity })
+        let destination = manifest.as_ref().ok().map(|manifest| Destination {
+            settings: manifest.settings.clone(),
+            hosts: manifest.grants.hosts.iter().map(ToString::to_string).collect(),
+        });
+        Some(ManifestFile { path: path.into(), flaw: manifest.err(), declared, identity, destination })
     }
 }
 
@@ -151,7 +168,7 @@ fn guess(name: String, text: &str) -> Declared {
     let skips = table.get("on_dead").and_then(Value::as_str) == Some("skip");
     let on_dead = if skips { OnDead::Skip } else { OnDead::Block };
     let order = if is_ordered { Order::ByKey { on_dead } } else { Order::None };
-    Declared { name, is_valid: false, subscriptions, topics: vec![], order }
+    Declared { name, is_valid: false, subscriptions, topics: vec![], order, former_names: vec![] }
 }
 
 #[cfg(test)]

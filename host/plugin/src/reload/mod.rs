@@ -1,26 +1,29 @@
 //! Hot reload: turns the files in the plugin folder into running plugins.
 //!
-//! [`watch`] decides when the [`loader`] runs, and [`scan`] reads the files. The [`validator`] checks changed plugins
-//! against the [`Trust`] policy and runs their test cases. [`swap`] then activates them atomically. Rejected files are
-//! listed in [`problems`].
+//! [`watch`] decides when the [`loader`] runs, and [`scan`] reads the files. Each changed plugin has a [`state`], and
+//! loads in its own task: the [`validator`] checks it against the [`Trust`] policy and runs its test cases. [`activation`]
+//! waits for [`related`] plugins, and [`swap`] resolves conflicts. Rejected files are listed in [`problems`].
 //!
 //! Fan-out follows the [`manifests`], not the plugins that have loaded. [`subscriptions`] decides when a subscription
-//! ends.
+//! ends, and [`gaps`] acts on that.
 
+mod activation;
 mod built_in;
+mod gaps;
 mod loader;
 mod manifests;
 mod missing;
 mod overrides;
-mod pending;
 mod problems;
+mod related;
 mod scan;
+mod state;
 mod subscriptions;
 mod swap;
 mod validator;
 mod watch;
 
-pub(crate) use loader::Loader;
+pub(crate) use loader::{Loader, Read};
 pub use manifests::{Flaw, ManifestFile, ManifestRules};
 pub use outboxd_files::{MinisignKey, Trust, is_plugin, read_one};
 pub(crate) use problems::Problem;

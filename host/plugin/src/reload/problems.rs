@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use outboxd_files::plugin_name;
 use parking_lot::Mutex;
 use tracing::warn;
 
@@ -29,18 +30,12 @@ pub(super) enum Fallback {
     None,
 }
 
-impl Fallback {
-    pub(super) fn of(serves: bool) -> Fallback {
-        if serves { Fallback::EarlierVersion } else { Fallback::None }
-    }
-}
-
 /// The most skipped files that one scan logs.
 pub(super) const SKIPPED_LINES_MAX: usize = 20;
 
 impl Problems {
     /// Records a rejected file. The same content is logged only once.
-    pub(super) fn refuse(&self, name: &str, file: &Path, digest: &str, error: String, fallback: Fallback) {
+    pub(super) fn reject(&self, name: &str, file: &Path, digest: &str, error: String, fallback: Fallback) {
         let key = format!("{name}.wasm");
         let file = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let mut problems = self.0.lock();
@@ -55,25 +50,37 @@ impl Problems {
         problems.insert(key, Problem { file, digest: Some(digest.into()), error });
     }
 
-    /// Records the skipped files with their reasons, and returns the new ones.
-    pub(super) fn skip(&self, skipped: &BTreeMap<String, String>) -> Vec<String> {
+    /// Records the skipped files with their reasons.
+    pub(super) fn skip(&self, skipped: &BTreeMap<String, String>) {
         let mut problems = self.0.lock();
-        let mut new = vec![];
+        let mut new = 0;
         for (file, why) in skipped {
             let problem = Problem { file: file.clone(), digest: None, error: why.clone() };
             if problems.get(file) == Some(&problem) {
                 continue;
             }
-            if new.len() < SKIPPED_LINES_MAX {
+            if new < SKIPPED_LINES_MAX {
                 warn!("{file:?} in the plugin folder is skipped: {why}");
             }
             problems.insert(file.clone(), problem);
-            new.push(file.clone());
+            new += 1;
         }
-        if new.len() > SKIPPED_LINES_MAX {
-            warn!("{} more files in the plugin folder are skipped", new.len() - SKIPPED_LINES_MAX);
+        if new > SKIPPED_LINES_MAX {
+            warn!("{} more files in the plugin folder are skipped", new - SKIPPED_LINES_MAX);
         }
-        new
+    }
+
+    pub(super) fn rejects(&self, name: &str, digest: &str) -> bool {
+        self.0.lock().get(&format!("{name}.wasm")).is_some_and(|known| known.digest.as_deref() == Some(digest))
+    }
+
+    /// Returns the rejected or skipped file of each plugin that has one.
+    pub(super) fn files_by_plugin(&self) -> BTreeMap<String, String> {
+        self.0
+            .lock()
+            .values()
+            .filter_map(|Problem { file, .. }| Some((plugin_name(file)?.into(), file.clone())))
+            .collect()
     }
 
     pub(super) fn clear(&self, name: &str) {

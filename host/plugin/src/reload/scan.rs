@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use outboxd_core::one_line;
@@ -11,7 +13,8 @@ use outboxd_files::{
     Found, Stamps, check_name, has_code, is_ignored_source, is_plugin, is_source, plugin_name, read_plugin,
 };
 
-use super::manifests::{Flaw, ManifestFile, ManifestRules};
+use super::manifests::{Flaw, Identity, ManifestFile, ManifestRules, identity_of};
+use crate::test_cases::test_case_paths;
 
 /// The most plugins that are loaded.
 const PLUGINS_MAX: usize = 1000;
@@ -19,10 +22,20 @@ const PLUGINS_MAX: usize = 1000;
 /// The most warnings about unused handlers, and the most files of a subfolder that are looked at for one.
 const UNUSED_MAX: usize = 20;
 
+/// What an earlier scan saw of a plugin. It is read again if either has changed.
+pub(crate) struct Known {
+    pub(super) stamps: Stamps,
+    pub(super) test_cases: u64,
+}
+
 /// The result of one scan.
 #[derive(Default)]
 pub(crate) struct Scan {
     pub(crate) found: BTreeMap<String, Found>,
+    /// A hash of the metadata of each found plugin's test cases.
+    pub(super) test_cases: BTreeMap<String, u64>,
+    /// Each `_NAME.toml`, by `NAME`.
+    pub(super) disabled: BTreeMap<String, Identity>,
     /// The files that cannot be plugins, each with the reason.
     pub(crate) skipped: BTreeMap<String, String>,
     /// The source files that are not plugins, because they export no handler.
@@ -51,7 +64,7 @@ impl Scan {
 /// handler, it is a broken plugin, not a removed one.
 pub(crate) fn scan_folder(
     dir: &Path,
-    known: &BTreeMap<String, Stamps>,
+    known: &BTreeMap<String, Known>,
     (rules, secrets): (&ManifestRules, &Secrets),
     ran_from_source: impl Fn(&str) -> bool,
 ) -> io::Result<Scan> {
@@ -62,6 +75,9 @@ pub(crate) fn scan_folder(
     scan.unused = paths.iter().filter_map(|path| why_unused(path)).take(UNUSED_MAX).collect();
     for path in paths {
         let shown = one_line(&path.file_name().unwrap_or_default().to_string_lossy(), 300);
+        if let Some(name) = shown.strip_prefix('_').and_then(|rest| rest.strip_suffix(".toml")) {
+            scan.disabled.extend(identity_of(&path).map(|identity| (name.into(), identity)));
+        }
         let manifest = rules.read_for(&path, secrets);
         let flaw = manifest.as_ref().map(|manifest| manifest.flaw.clone());
         scan.manifests.extend(manifest);
@@ -96,8 +112,11 @@ pub(crate) fn scan_folder(
             scan.skipped.insert(shown, format!("the limit of {PLUGINS_MAX} plugins is reached"));
             continue;
         }
-        match read_plugin(&path, known.get(stem)) {
+        let test_cases = stamp_test_cases(&path);
+        let known = known.get(stem).filter(|known| known.test_cases == test_cases);
+        match read_plugin(&path, known.map(|known| &known.stamps)) {
             Ok(Some(found)) => {
+                scan.test_cases.insert(stem.to_string(), test_cases);
                 scan.found.insert(stem.to_string(), found);
             }
             Ok(None) => scan.unstable = true,
@@ -114,6 +133,14 @@ pub(crate) fn scan_folder(
         }
     }
     Ok(scan)
+}
+
+fn stamp_test_cases(plugin: &Path) -> u64 {
+    let stamp = |path: PathBuf| {
+        (fs::metadata(&path).ok().map(|meta| (meta.ino(), meta.size(), meta.ctime(), meta.ctime_nsec())), path)
+    };
+    let stamps = test_case_paths(plugin).map(|paths| Vec::from_iter(paths.into_iter().map(stamp)));
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(stamps)
 }
 
 /// Says why a handler at or directly below `path` is not loaded, although its author probably expects that.

@@ -1,16 +1,25 @@
 //! Tracks the folder's subscribers from scan to scan, and decides when a subscription ends. It does no I/O.
 //!
-//! An event is copied only once, so a subscriber that disappears briefly would miss events permanently. A subscription
-//! therefore ends only after it has been absent for [`GRACE`].
+//! An event is copied only once, so a subscriber that disappears during a deploy would miss events permanently. A missing
+//! manifest therefore opens a *gap*, in which the subscriber still gets copies. Only an edit or `_NAME.toml` shows the
+//! intent to unsubscribe.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use super::manifests::{Flaw, Identity, ManifestFile};
-use crate::serving::Declared;
+use tokio::time::Instant;
 
-/// How long a file must be missing to count as removed. Editors and rsync delete files and recreate them.
+use super::manifests::{Destination, Flaw, Identity, ManifestFile};
+use crate::serving::{Declared, FormerName};
+
+/// How long a file must be missing or shortened for that to count. Editors and rsync delete files and recreate them.
 pub(super) const GRACE: Duration = Duration::from_secs(2);
+
+/// How long a subscriber whose manifest is missing still gets copies.
+pub(super) const GAP_MAX: Duration = Duration::from_secs(600);
 
 /// The manifests that count for fan-out, by plugin name.
 #[derive(Default)]
@@ -20,169 +29,236 @@ pub(super) struct Subscriptions {
     pub(super) deferred: BTreeSet<String>,
 }
 
+/// What a scan has seen.
+pub(super) struct Listing<'a> {
+    pub(super) manifests: &'a [ManifestFile],
+    /// Each `_NAME.toml`, by `NAME`.
+    pub(super) disabled: &'a BTreeMap<String, Identity>,
+    /// The SHA-256 of each plugin's code.
+    pub(super) code: BTreeMap<&'a str, [u8; 32]>,
+}
+
+pub(super) enum Event {
+    GapOpened {
+        name: String,
+    },
+    /// The subscriber has not returned, so the copies that it got `since` then are surplus.
+    Abandoned {
+        declared: Declared,
+        since: Instant,
+    },
+    Renamed {
+        from: String,
+        to: String,
+    },
+}
+
 #[derive(Clone)]
 struct Member {
     declared: Declared,
     identity: Option<Identity>,
-    /// When its manifest was first seen missing, or without one of its subscriptions.
-    ending_since: Option<Instant>,
+    destination: Option<Destination>,
+    code: Option<[u8; 32]>,
+    /// A `_NAME.toml` existed beside the manifest, so it is a backup and shows no intent.
+    has_backup: bool,
+    presence: Presence,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    Present,
+    /// Its manifest was disabled, or has lost a subscription.
+    Ending {
+        since: Instant,
+    },
+    Missing {
+        since: Instant,
+    },
+}
+
+/// How sure it is that a newcomer is a missing subscriber's rename. A wrong guess would send that subscriber's events to
+/// another handler, so equal settings count only if there are any.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Likeness {
+    /// Its code decides, and has not arrived yet.
+    Undecided,
+    SameDestination,
+    SameCode,
+    SameFile,
 }
 
 impl Subscriptions {
     /// Applies the result of one scan.
-    pub(super) fn update(&mut self, files: &[ManifestFile], now: Instant) {
-        let before = std::mem::take(&mut self.members);
-        let subscribed = |name: &String| before.get(name).is_some_and(|old| old.declared.may_subscribe());
-        for ManifestFile { declared, identity, flaw, .. } in files {
-            if *flaw == Some(Flaw::Foreign)
-                && before.get(&declared.name).is_none_or(|old| old.declared.subscriptions.is_empty())
-            {
-                continue;
-            }
-            let member = Member { declared: declared.clone(), identity: *identity, ending_since: None };
-            // A file with an invalid name may have been given the name of a real plugin.
-            if declared.is_valid || !self.members.contains_key(&declared.name) {
-                self.members.insert(declared.name.clone(), member);
-            }
-        }
-        let mut newcomers = self.members.clone();
-        newcomers.retain(|name, new| new.declared.may_subscribe() && !subscribed(name));
-
+    pub(super) fn update(&mut self, listing: &Listing, now: Instant) -> Vec<Event> {
+        let mut before = std::mem::take(&mut self.members);
+        before.retain(|_, old| old.declared.may_subscribe());
         self.deferred.clear();
-        let mut may_be_a_rename = false;
-        for (name, old) in before.iter().filter(|(name, _)| subscribed(name)) {
-            let (is_ending, is_missing) = match self.members.get_mut(name) {
-                Some(new) if new.declared.is_valid => (!new.declared.keeps_subscriptions_of(&old.declared), false),
-                Some(new) => {
-                    new.declared.inherit(&old.declared);
-                    // Kubernetes leaves the link of a renamed file dangling for a moment.
-                    let newly_dangles = new.identity.is_none() && old.identity.is_some();
-                    (newly_dangles, newly_dangles)
-                }
-                None => {
-                    // If the same file has another name now, there is nothing to wait for.
-                    let count = newcomers.len();
-                    newcomers.retain(|_, new| new.identity.is_none() || new.identity != old.identity);
-                    (newcomers.len() == count, true)
-                }
-            };
-            let since = old.ending_since.unwrap_or(now);
-            if is_ending && now.duration_since(since) < GRACE {
-                let mut member = Member { ending_since: Some(since), ..old.clone() };
-                // Subscriptions that the same edit adds start at once.
-                if let Some(new) = self.members.get(name) {
-                    member.declared.add_subscriptions_of(&new.declared);
-                }
-                self.members.insert(name.clone(), member);
-                self.deferred.insert(name.clone());
-                may_be_a_rename |= is_missing;
+        self.add_present(listing, &before);
+        let mut events = self.find_renames(&mut before, now);
+        for (name, old) in before {
+            if self.members.contains_key(&name) {
+                self.keep_edited(name, old, now);
+            } else {
+                let disabled = listing.disabled.get(&name);
+                let is_disabled = disabled.is_some_and(|file| !old.has_backup || Some(*file) == old.identity);
+                events.extend(self.keep_absent(name, old, is_disabled, now));
             }
         }
-        // A newcomer starts in the scan in which the missing subscriber ends or returns, so no event has both names.
-        for name in newcomers.into_keys().filter(|_| may_be_a_rename) {
-            self.members.remove(&name);
-            self.members.extend(before.get(&name).map(|old| (name.clone(), old.clone())));
-            self.deferred.insert(name);
+        // A name that is in use again has its own copies.
+        let names = BTreeSet::from_iter(self.members.keys().cloned());
+        for member in self.members.values_mut() {
+            member.declared.former_names.retain(|former| !names.contains(&former.name));
         }
+        events
+    }
+
+    /// Ends the gaps that have lasted for [`GAP_MAX`].
+    pub(super) fn expire(&mut self, now: Instant) -> Vec<Event> {
+        let mut events = vec![];
+        self.members.retain(|_, member| match member.presence {
+            Presence::Missing { since } if now >= since + GAP_MAX => {
+                events.push(Event::Abandoned { declared: member.declared.clone(), since });
+                false
+            }
+            _ => true,
+        });
+        events
     }
 
     pub(super) fn declared(&self) -> Vec<Declared> {
         self.members.values().map(|member| member.declared.clone()).collect()
     }
+
+    /// Code without a manifest owns the topic of its name. Returns whether a missing subscriber's code would thereby take a
+    /// topic from its subscribers.
+    pub(super) fn would_take_its_own_topic(&self, name: &str) -> bool {
+        self.members.get(name).is_some_and(|member| matches!(member.presence, Presence::Missing { .. }))
+            && self.members.values().any(|member| member.declared.subscribes_to(name))
+    }
+
+    fn add_present(&mut self, listing: &Listing, before: &BTreeMap<String, Member>) {
+        for ManifestFile { declared, identity, flaw, destination, .. } in listing.manifests {
+            let name = &declared.name;
+            let is_foreign = *flaw == Some(Flaw::Foreign) && !has_subscribed(before, name);
+            // Kubernetes leaves the link of a renamed file dangling for a moment.
+            let is_leftover = identity.is_none() && before.values().any(|old| old.declared.was_named(name));
+            // A file with an invalid name may have been given the name of a real plugin.
+            if is_foreign || is_leftover || (!declared.is_valid && self.members.contains_key(name)) {
+                continue;
+            }
+            let member = Member {
+                declared: declared.clone(),
+                identity: *identity,
+                destination: destination.clone(),
+                code: listing.code.get(name.as_str()).copied(),
+                has_backup: identity.is_some() && listing.disabled.contains_key(name),
+                presence: Presence::Present,
+            };
+            self.members.insert(name.clone(), member);
+        }
+    }
+
+    /// Passes the copies of absent subscribers on to the newcomers that are like them, and removes them from `before`.
+    fn find_renames(&mut self, before: &mut BTreeMap<String, Member>, now: Instant) -> Vec<Event> {
+        let is_absent = |name: &String| self.members.get(name).is_none_or(|new| new.identity.is_none());
+        let mut pairs = vec![];
+        for (from, old) in before.iter().filter(|(name, _)| is_absent(name) && has_subscribed(before, name)) {
+            let newcomers = self.members.iter().filter(|(name, _)| !has_subscribed(before, name));
+            pairs.extend(newcomers.filter_map(|(to, new)| Some((new.likeness(old)?, from.clone(), to.clone()))));
+        }
+        pairs.sort();
+        let mut events = vec![];
+        for (likeness, from, to) in pairs.into_iter().rev() {
+            let new = self.members.get_mut(&to).filter(|new| new.declared.former_names.is_empty());
+            let (Some(old), Some(new)) = (before.get(&from), new) else { continue };
+            if likeness == Likeness::Undecided {
+                // It starts when its code arrives, so that no event is copied under both names.
+                self.members.remove(&to);
+            } else {
+                new.declared.former_names.clone_from(&old.declared.former_names);
+                new.declared.former_names.push(FormerName { name: from.clone(), until: now });
+                self.members.remove(&from);
+                before.remove(&from);
+                events.push(Event::Renamed { from, to: to.clone() });
+            }
+            before.remove(&to);
+        }
+        events
+    }
+
+    /// Carries over what a manifest that still exists does not say, or may only seem to have lost.
+    fn keep_edited(&mut self, name: String, mut old: Member, now: Instant) {
+        let Some(new) = self.members.get_mut(&name) else { return };
+        new.declared.former_names.clone_from(&old.declared.former_names);
+        new.code = new.code.or(old.code);
+        if !new.declared.is_valid {
+            new.declared.inherit(&old.declared);
+            new.destination.clone_from(&old.destination);
+        }
+        let is_ending = match new.declared.is_valid {
+            true => !new.declared.keeps_subscriptions_of(&old.declared),
+            false => new.identity.is_none() && old.identity.is_some(),
+        };
+        if is_ending {
+            // Subscriptions that the same edit adds start at once.
+            old.declared.add_subscriptions_of(&new.declared);
+            self.keep_for_grace(name, old, now);
+        }
+    }
+
+    fn keep_absent(&mut self, name: String, mut old: Member, is_disabled: bool, now: Instant) -> Option<Event> {
+        let (since, event) = match old.presence {
+            Presence::Missing { since } if is_disabled => {
+                return Some(Event::Abandoned { declared: old.declared, since });
+            }
+            Presence::Missing { since } => (since, None),
+            _ if is_disabled || old.declared.subscriptions.is_empty() => {
+                self.keep_for_grace(name, old, now);
+                return None;
+            }
+            _ => (now, Some(Event::GapOpened { name: name.clone() })),
+        };
+        if now < since + GRACE {
+            self.deferred.insert(name.clone());
+        }
+        // It gets what it subscribed to, and none of the surplus copies of a broken manifest.
+        old.declared.is_valid = true;
+        old.declared.topics.clear();
+        self.members.insert(name, Member { presence: Presence::Missing { since }, ..old });
+        event
+    }
+
+    fn keep_for_grace(&mut self, name: String, old: Member, now: Instant) {
+        let since = if let Presence::Ending { since } = old.presence { since } else { now };
+        if now < since + GRACE {
+            self.members.insert(name.clone(), Member { presence: Presence::Ending { since }, ..old });
+            self.deferred.insert(name);
+        }
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use outboxd_core::{Order, Subscription, TopicPattern};
+fn has_subscribed(members: &BTreeMap<String, Member>, name: &str) -> bool {
+    members.get(name).is_some_and(|member| !member.declared.subscriptions.is_empty())
+}
 
-    use super::*;
-
-    fn file(name: &str, inode: u64, subscribe: &[&str]) -> ManifestFile {
-        let subscriptions = subscribe.iter().map(|topic| Subscription(TopicPattern::parse(topic).unwrap())).collect();
-        let declared =
-            Declared { name: name.into(), is_valid: true, subscriptions, topics: vec![], order: Order::None };
-        ManifestFile { path: name.into(), flaw: None, declared, identity: Some((1, inode, 0, 0, 0)) }
-    }
-
-    fn invalid(name: &str, inode: u64) -> ManifestFile {
-        let mut file = file(name, inode, &[]);
-        file.declared.is_valid = false;
-        file
-    }
-
-    fn dangling(name: &str) -> ManifestFile {
-        ManifestFile { identity: None, ..invalid(name, 0) }
-    }
-
-    fn crm() -> ManifestFile {
-        file("crm", 1, &["orders"])
-    }
-
-    /// Starts with `crm`, applies a look each second, and returns the subscribers after each.
-    fn subscribers<const N: usize>(looks: [Vec<ManifestFile>; N]) -> [String; N] {
-        let (mut roster, mut now) = (Subscriptions::default(), Instant::now());
-        roster.update(&[crm()], now);
-        looks.map(|files| {
-            now += Duration::from_secs(1);
-            roster.update(&files, now);
-            let names = roster.declared().into_iter().filter(Declared::may_subscribe).map(|declared| declared.name);
-            names.collect::<Vec<_>>().join(" ")
-        })
-    }
-
-    #[test]
-    fn a_subscription_ends_after_the_grace_if_its_manifest_is_removed_or_valid_without_it() {
-        assert_eq!(subscribers([(); 3].map(|()| vec![])), ["crm", "crm", ""]);
-        assert_eq!(subscribers([(); 3].map(|()| vec![file("crm", 1, &[])])), ["crm", "crm", ""]);
-    }
-
-    #[test]
-    fn a_replaced_subscription_overlaps_with_its_successor() {
-        let (mut roster, start) = (Subscriptions::default(), Instant::now());
-        let mut subscriptions = |files: &[ManifestFile], now| {
-            roster.update(files, now);
-            roster.declared().remove(0).subscriptions
-        };
-        let old = subscriptions(&[crm()], start);
-        let edited = [file("crm", 1, &["orders.*"])];
-        let new = edited[0].declared.subscriptions.clone();
-
-        assert_eq!(subscriptions(&edited, start), [old, new.clone()].concat());
-        assert_eq!(subscriptions(&edited, start + GRACE), new);
-    }
-
-    #[test]
-    fn an_invalid_manifest_never_ends_a_subscription() {
-        assert_eq!(subscribers([(); 5].map(|()| vec![invalid("crm", 1)])), ["crm"; 5]);
-        assert_eq!(subscribers([(); 5].map(|()| vec![dangling("crm")])), ["crm"; 5]);
-    }
-
-    #[test]
-    fn a_slow_save_whose_first_lines_are_valid_keeps_the_subscription() {
-        let looks = [invalid("crm", 1), file("crm", 1, &[]), file("crm", 1, &[]), crm(), file("crm", 1, &[])];
-
-        assert_eq!(subscribers(looks.map(|file| vec![file])), ["crm"; 5]);
-    }
-
-    #[test]
-    fn a_renamed_file_is_swapped_at_once_and_a_rewritten_one_after_the_grace() {
-        assert_eq!(subscribers([vec![file("sales", 1, &["orders"])]]), ["sales"]);
-        assert_eq!(subscribers([(); 3].map(|()| vec![file("sales", 2, &["orders"])])), ["crm", "crm", "sales"]);
-    }
-
-    #[test]
-    fn a_rename_in_a_config_map_is_one_swap() {
-        let sales = || file("sales", 2, &["orders"]);
-
-        let looks = [vec![dangling("crm"), sales()], vec![sales()], vec![sales()]];
-
-        assert_eq!(subscribers(looks), ["crm", "crm", "sales"]);
-    }
-
-    #[test]
-    fn a_new_subscriber_does_not_replace_one_that_is_being_saved() {
-        let lake = || file("lake", 2, &["orders"]);
-
-        assert_eq!(subscribers([vec![lake()], vec![crm(), lake()]]), ["crm", "crm lake"]);
+impl Member {
+    fn likeness(&self, old: &Member) -> Option<Likeness> {
+        let destination = self.destination.as_ref()?;
+        let has_same_subscriptions =
+            self.declared.keeps_subscriptions_of(&old.declared) && old.declared.keeps_subscriptions_of(&self.declared);
+        if !has_same_subscriptions || old.destination.as_ref().is_some_and(|old| old.settings != destination.settings) {
+            return None;
+        }
+        // The inode of a deleted file is soon reused.
+        if old.presence == Presence::Present && self.identity == old.identity {
+            return Some(Likeness::SameFile);
+        }
+        let has_same_destination = old.destination.as_ref()? == destination && !destination.settings.is_empty();
+        match self.code {
+            Some(_) if self.code == old.code => Some(Likeness::SameCode),
+            _ if has_same_destination => Some(Likeness::SameDestination),
+            None if old.code.is_some() => Some(Likeness::Undecided),
+            _ => None,
+        }
     }
 }

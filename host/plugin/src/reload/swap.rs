@@ -5,16 +5,13 @@ use std::sync::Arc;
 
 use tracing::info;
 
-use super::problems::Fallback;
 use crate::compile::Content;
-use crate::serving::{Plugin, PluginSet, Version, count_reload};
+use crate::serving::{Plugin, PluginSet, count_reload};
 
 /// A validated plugin that is ready to be activated.
-#[derive(Clone)]
 pub(super) struct Candidate {
     pub(super) plugin: Arc<Plugin>,
-    /// The content to save as the last good version, if it is new. It is dropped while the candidate waits for its
-    /// topics.
+    /// The content to save as the last good version. A canary is saved when it is promoted.
     pub(super) content: Option<Content>,
     pub(super) past: Past,
 }
@@ -30,14 +27,8 @@ pub(super) enum Past {
 pub(super) struct Swap {
     pub(super) plugins: Vec<Arc<Plugin>>,
     pub(super) accepted: BTreeMap<String, Candidate>,
-    pub(super) colliding: Vec<Collision>,
-}
-
-/// A candidate whose topics belong to another plugin.
-pub(super) struct Collision {
-    pub(super) candidate: Candidate,
-    pub(super) error: String,
-    pub(super) fallback: Fallback,
+    /// The error of each candidate whose topics belong to another plugin.
+    pub(super) conflicts: BTreeMap<String, String>,
 }
 
 impl Swap {
@@ -49,7 +40,7 @@ impl Swap {
         wanted.retain(|name, _| !gone.iter().any(|gone| gone == name));
         wanted.extend(candidates.iter().map(|(name, candidate)| (name.as_str(), candidate.plugin.clone())));
         let mut plugins: Vec<Arc<Plugin>> = wanted.into_values().collect();
-        let mut colliding = vec![];
+        let mut conflicts = BTreeMap::new();
         while let Some((i, j, error)) = conflict(&plugins) {
             let candidate = |at: &usize| candidates.get(&*plugins[*at].version.name);
             let is_new = |at: &usize| candidate(at).is_some_and(|candidate| candidate.past == Past::IsNew);
@@ -72,9 +63,8 @@ impl Swap {
             for at in losers {
                 let name = plugins[at].version.name.to_string();
                 let old = now.find(&name).filter(|old| !Arc::ptr_eq(old, &plugins[at])).cloned();
-                if let Some(candidate) = candidates.remove(&name) {
-                    let fallback = Fallback::of(old.is_some());
-                    colliding.push(Collision { candidate, error: error.clone(), fallback });
+                if candidates.remove(&name).is_some() {
+                    conflicts.insert(name, error.clone());
                 }
                 match old {
                     Some(old) => plugins[at] = old,
@@ -82,7 +72,7 @@ impl Swap {
                 }
             }
         }
-        Swap { plugins, accepted: candidates, colliding }
+        Swap { plugins, accepted: candidates, conflicts }
     }
 }
 
@@ -121,12 +111,11 @@ fn owned_subscription(subscriber: &Plugin, owner: &Plugin) -> Option<String> {
     })
 }
 
-/// Logs the plugins that were activated, and updates the metrics of those that were added or removed.
+/// Logs the plugins that were activated.
 pub(super) fn log_changes(before: &[Arc<Plugin>], after: &[Arc<Plugin>]) {
     for plugin in after.iter().filter(|plugin| !before.iter().any(|old| Arc::ptr_eq(old, plugin))) {
         let version = &plugin.version;
-        let newest = plugin.canary.as_ref().map_or(version, |canary| &canary.version);
-        for warning in newest.manifest.schedules.iter().filter_map(|schedule| schedule.timetable.warning()) {
+        for warning in plugin.newest().manifest.schedules.iter().filter_map(|schedule| schedule.timetable.warning()) {
             tracing::warn!(plugin = %version.name, "the schedule of plugin {}: {warning}", version.name);
         }
         if let Some(canary) = &plugin.canary {
@@ -140,17 +129,5 @@ pub(super) fn log_changes(before: &[Arc<Plugin>], after: &[Arc<Plugin>]) {
         let digest = version.digest();
         info!(plugin = %version.name, %digest, "plugin {} {} serves {}", version.name, &digest[..12], topics.join(", "));
         count_reload(&version.name, "loaded");
-        gauge(version, 1.0);
     }
-    let serves = |old: &Version| {
-        after.iter().any(|plugin| plugin.version.digest() == old.digest() && plugin.version.name == old.name)
-    };
-    for old in before.iter().filter(|old| !serves(&old.version)) {
-        gauge(&old.version, 0.0);
-    }
-}
-
-fn gauge(version: &Version, value: f64) {
-    let labels = [("plugin", version.name.to_string()), ("digest", version.digest().to_string())];
-    metrics::gauge!("outboxd_plugin_info", &labels).set(value);
 }

@@ -1,56 +1,117 @@
 //! Validates a plugin version before it is activated: manifest, privileges, trust, compilation and test cases.
 
-use std::path::Path;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use outboxd_files::{Trust, builtin};
-use tracing::warn;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use wasmtime::component::Component;
 
 use super::manifests::ManifestRules;
-use super::pending::Validated;
+use super::state::Files;
 use super::{built_in, overrides};
 use crate::cache::Cache;
 use crate::compile::{Content, check_kind};
 use crate::manifest::{Manifest, Profile, dead_letter_topic, endpoint_options, inserting_key, read_secrets};
+use crate::rejection::Rejection;
+use crate::runtime::engine::is_nearly_full;
+use crate::runtime::threads::while_loading;
 use crate::runtime::{GuestCode, Reuse, Sandbox, script};
-use crate::serving::Version;
+use crate::serving::{Proof, Version};
 use crate::test_cases::read_goldens;
 
 /// Returns the `grant` statement that the relay's role needs to insert messages, or `None` if it has the privilege.
 pub type MissingInsert = Arc<dyn Fn() -> BoxFuture<'static, Option<String>> + Send + Sync>;
 
+/// The most source files, and the most components, whose checks run at once. They need instances of the sandbox's pool.
+const CHECKS_MAX: usize = 4;
+/// A check that takes longer no longer counts toward [`CHECKS_MAX`], since it may hang.
+const SLOW_CHECK: Duration = Duration::from_secs(1);
+
 /// Every plugin passes through this before it gets any message.
 pub(crate) struct Validator {
-    pub(crate) sandbox: Arc<Sandbox>,
-    pub(crate) cache: Arc<Cache>,
-    pub(crate) trust: Arc<Trust>,
-    pub(crate) rules: ManifestRules,
-    pub(crate) missing_insert: Option<MissingInsert>,
+    pub(super) sandbox: Arc<Sandbox>,
+    pub(super) cache: Arc<Cache>,
+    trust: Arc<Trust>,
+    pub(super) rules: ManifestRules,
+    missing_insert: Option<MissingInsert>,
+    source_checks: Semaphore,
+    component_checks: Semaphore,
+}
+
+/// Where a version's content comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// Its top level and its test cases run at every start, since the cache stores no test results.
+    Folder,
+    /// It has passed those checks, and the test cases in the folder may belong to the rejected file.
+    LastGood,
 }
 
 impl Validator {
-    /// Checks and compiles the content. The returned future runs its top level and the test cases next to `file`, and
-    /// returns a version that is ready to be called. They run at every start, since the cache stores no test results.
-    pub(super) async fn validate(
-        &self,
-        name: &str,
-        file: &Path,
-        content: &Content,
-    ) -> Result<BoxFuture<'static, Validated>, String> {
-        let beside = file.to_path_buf();
-        let test_cases =
-            tokio::task::spawn_blocking(move || read_goldens(&beside)).await.map_err(|error| error.to_string())??;
-        let version = self.prepare(name, content).await?;
-        let (sandbox, content) = (self.sandbox.clone(), content.clone());
-        Ok(Box::pin(async move {
-            try_out(&sandbox, &version, &content).await?;
+    pub(crate) fn new(
+        sandbox: Arc<Sandbox>,
+        cache: Arc<Cache>,
+        trust: Trust,
+        rules: ManifestRules,
+        missing_insert: Option<MissingInsert>,
+    ) -> Validator {
+        Validator {
+            sandbox,
+            cache,
+            trust: Arc::new(trust),
+            rules,
+            missing_insert,
+            source_checks: Semaphore::new(CHECKS_MAX),
+            component_checks: Semaphore::new(CHECKS_MAX),
+        }
+    }
+
+    pub(super) fn manifest(&self, name: &str, content: &Content) -> Result<Manifest, String> {
+        self.rules.parse_for(name, content.manifest.as_deref().unwrap_or_default(), &self.sandbox.secrets)
+    }
+
+    /// Returns a version that is ready to be called.
+    pub(super) async fn validate(&self, files: &Files, origin: Origin) -> Result<Arc<Version>, Rejection> {
+        let Files { name, content, manifest, .. } = files;
+        let mut test_cases = vec![];
+        if origin == Origin::Folder {
+            let beside = files.path.clone();
+            test_cases = tokio::task::spawn_blocking(move || read_goldens(&beside))
+                .await
+                .map_err(|error| error.to_string())??;
+        }
+        self.admit(files).await?;
+        let component = compile(&self.sandbox, &self.cache, content).await?;
+
+        let permit =
+            if content.source_file.is_some() { &self.source_checks } else { &self.component_checks }.acquire().await;
+        let started = Instant::now();
+        let mut check = pin!(while_loading(async {
+            let version = instantiate(&self.sandbox, component, name, content, manifest.clone()).await?;
+            if origin == Origin::Folder {
+                try_out(&self.sandbox, &version, content).await?;
+            }
             for (file, test_case) in test_cases {
-                let verified = test_case.verify(&sandbox, &version).await;
+                let verified = test_case.verify(&self.sandbox, &version).await;
                 verified.map_err(|why| format!("test case {file}: {why}"))?;
             }
             Ok(version)
-        }))
+        }));
+        // Only the permit times out. The check runs to its end.
+        let checked = match timeout(SLOW_CHECK, &mut check).await {
+            Ok(checked) => checked,
+            Err(_elapsed) => {
+                drop(permit);
+                check.await
+            }
+        };
+        let may_be_overload =
+            started.elapsed() >= manifest.limits.deadline || is_nearly_full(&self.sandbox.engine, self.sandbox.slots);
+        checked.map_err(if may_be_overload { Rejection::Transient } else { Rejection::Lasting })
     }
 
     /// Returns warnings about the manifest, and about grants that name a secret or a credential that the plugin cannot use.
@@ -72,34 +133,18 @@ impl Validator {
             .collect()
     }
 
-    /// Loads the version that ran before the restart. It skips the top level and the test cases, because it has passed
-    /// them, and those in the folder may belong to the broken file.
-    pub(crate) async fn last_good(&self, folder: &Path, name: &str) -> Option<Arc<Version>> {
-        let (cache, folder, owned) = (self.cache.clone(), folder.to_path_buf(), name.to_string());
-        let content = tokio::task::spawn_blocking(move || cache.last_good(&folder, &owned)).await.ok()??;
-        match self.prepare(name, &content).await {
-            Ok(version) => Some(version),
-            Err(error) => {
-                warn!(plugin = %name, "the last good version of plugin {name} does not load either: {error}");
-                None
-            }
-        }
-    }
-
-    async fn prepare(&self, name: &str, content: &Content) -> Result<Arc<Version>, String> {
+    /// Checks the relay's privileges and its trust policy.
+    async fn admit(&self, Files { name, content, manifest, .. }: &Files) -> Result<(), Rejection> {
         let text = content.manifest.as_deref().unwrap_or_default();
-        let manifest = self.rules.parse_for(name, text, &self.sandbox.secrets)?;
-        if let (Some(key), Some(ask)) = (inserting_key(&manifest, text), &self.missing_insert)
+        if let (Some(key), Some(ask)) = (inserting_key(manifest, text), &self.missing_insert)
             && let Some(grant) = ask().await
         {
-            return Err(format!(
-                "{name}.toml: {key} needs a privilege that the relay's role lacks; run \"{grant}\", and send the relay SIGHUP"
-            ));
+            let error = format!("{name}.toml: {key} needs a privilege that the relay's role lacks; run \"{grant}\"");
+            return Err(Rejection::Transient(error));
         }
         let (trust, owned, unchecked) = (self.trust.clone(), name.to_string(), content.clone());
         let admitted = tokio::task::spawn_blocking(move || trust.admit(&owned, &unchecked));
-        admitted.await.map_err(|error| error.to_string())??;
-        instantiate(&self.sandbox, self.cache.clone(), name, content, manifest).await
+        Ok(admitted.await.map_err(|error| error.to_string())??)
     }
 }
 
@@ -111,9 +156,16 @@ pub(crate) async fn prepare(
     content: &Content,
     manifest: Manifest,
 ) -> Result<Arc<Version>, String> {
-    let version = instantiate(sandbox, cache, name, content, manifest).await?;
-    try_out(sandbox, &version, content).await?;
+    let component = compile(sandbox, &cache, content).await?;
+    let version = while_loading(instantiate(sandbox, component, name, content, manifest)).await?;
+    while_loading(try_out(sandbox, &version, content)).await?;
     Ok(version)
+}
+
+async fn compile(sandbox: &Sandbox, cache: &Arc<Cache>, content: &Content) -> Result<Arc<Component>, Rejection> {
+    let bytes = content.executable.bytes.clone();
+    tokio::task::spawn_blocking(move || check_kind(&bytes)).await.map_err(|error| error.to_string())??;
+    cache.component(&sandbox.engine, &content.executable).await
 }
 
 /// Runs what can show a mistake without a real message.
@@ -125,20 +177,14 @@ async fn try_out(sandbox: &Arc<Sandbox>, version: &Version, content: &Content) -
     if content.is_built_in && !prints() { built_in::check(sandbox, version).await } else { Ok(()) }
 }
 
-/// Checks, compiles, links and instantiates one component or source file.
+/// Links and instantiates one component or source file.
 async fn instantiate(
     sandbox: &Arc<Sandbox>,
-    cache: Arc<Cache>,
+    component: Arc<Component>,
     name: &str,
     content: &Content,
     mut manifest: Manifest,
 ) -> Result<Arc<Version>, String> {
-    let (engine, uncompiled) = (sandbox.engine.clone(), content.clone());
-    let compiled = tokio::task::spawn_blocking(move || {
-        check_kind(&uncompiled.executable.bytes)?;
-        cache.component(&engine, &uncompiled.executable)
-    });
-    let component = compiled.await.map_err(|error| format!("the compiler failed, please report it: {error}"))??;
     let mut script = content.code.clone();
     if let Some(file) = &content.source_file {
         script = script::compile(sandbox, component.clone(), file, content.component.clone(), None, &content.code)
@@ -162,9 +208,9 @@ async fn instantiate(
     }
     let code = Arc::new(code);
     code.test_start(sandbox).await?;
-    let mut version = Version::new(name, manifest, dead_letter_topic(text), code);
-    let is_overridden = sandbox.secrets.overrides().contains_key(name);
-    version.as_written =
-        is_overridden.then(|| overrides::as_written(&format!("{name}.toml"), name, text).ok()).flatten();
+    let overrides = sandbox.secrets.overrides().get(name);
+    let proof = Proof::of(name, &content.digest, overrides.map_or("", String::as_str));
+    let mut version = Version::new(name, manifest, dead_letter_topic(text), code, proof);
+    version.as_written = overrides.and_then(|_| overrides::as_written(&format!("{name}.toml"), name, text).ok());
     Ok(Arc::new(version))
 }

@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use notify::{RecommendedWatcher, RecursiveMode, Watcher};
@@ -12,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::loader::{Loader, NextScan};
+use super::loader::{Loader, NextScan, Read};
 
 /// A scan starts once there has been no event for this long.
 const DEBOUNCE: Duration = Duration::from_millis(300);
@@ -42,27 +43,22 @@ pub enum Watch {
 }
 
 impl Loader {
-    /// Scans now. With watching off no other scan follows, so this also waits for the grace period of a removed file.
-    pub(crate) async fn scan_on_request(&self, mode: Watch) {
+    /// Scans now, and waits until every plugin is live or rejected. If no other scan follows, it also waits for the grace
+    /// period of a removed file.
+    pub(crate) async fn scan_and_wait(self: &Arc<Self>, read: Read, mode: Watch) {
         let end = Instant::now() + REQUEST_MAX;
-        while self.scan().await == NextScan::Soon && mode == Watch::Off && Instant::now() < end {
+        let mut next = self.scan(read).await;
+        while (next == NextScan::Repeat || (next == NextScan::Soon && mode == Watch::Off)) && Instant::now() < end {
             sleep_until(Instant::now() + SOON).await;
+            next = self.scan(Read::Changed).await;
         }
-        if mode == Watch::Off {
-            self.finish_validating().await;
-        }
-    }
-
-    /// Scans until every source file has been activated or rejected. Other scans can run in between.
-    pub(crate) async fn finish_validating(&self) {
-        while self.is_validating().await {
-            sleep_until(Instant::now() + SOON).await;
-            self.scan().await;
-        }
+        self.progress.subscribe().wait_for(|progress| !progress.is_busy).await.ok();
+        let cache = self.validator.cache.clone();
+        tokio::task::spawn_blocking(move || cache.evict()).await.ok();
     }
 
     /// Scans whenever the folder may have changed, until `shutdown`.
-    pub(crate) async fn watch(&self, mode: Watch, shutdown: CancellationToken) {
+    pub(crate) async fn watch(self: &Arc<Self>, mode: Watch, shutdown: CancellationToken) {
         if mode == Watch::Off {
             return;
         }
@@ -72,10 +68,10 @@ impl Loader {
         loop {
             // Start watching before the scan, so that no later change is missed.
             if mode == Watch::Auto && watched.renew(&self.dir, &hint) {
-                next = self.scan().await;
+                next = self.scan(Read::Changed).await;
             }
             let wait = match next {
-                NextScan::Soon => SOON,
+                NextScan::Repeat | NextScan::Soon => SOON,
                 NextScan::Regular if watched.sees_all_changes() => PERIOD,
                 NextScan::Regular | NextScan::Poll => PERIOD_WITHOUT_EVENTS,
             };
@@ -84,7 +80,7 @@ impl Loader {
                 () = sleep_until(Instant::now() + wait) => {}
                 _ = hints.recv() => debounce(&mut hints).await,
             }
-            next = self.scan().await;
+            next = self.scan(Read::Changed).await;
         }
     }
 }

@@ -18,6 +18,16 @@ use super::cpu::CpuMeter;
 /// lowest priority they would starve while holding locks that others need.
 const BACKGROUND_NICE: i32 = 10;
 
+tokio::task_local! {
+    static LOADING: ();
+}
+
+/// Makes the long calls of `load` run at normal priority. On a busy host they would otherwise starve, while messages wait
+/// for their plugin.
+pub(crate) async fn while_loading<F: Future>(load: F) -> F::Output {
+    LOADING.scope((), load).await
+}
+
 /// Guests have their own threads, so that a CPU-bound guest never delays a lease renewal. A whole attempt runs there,
 /// which avoids switching threads for each call.
 ///
@@ -31,6 +41,8 @@ pub(crate) struct GuestThreads {
 struct Runtimes {
     foreground: Runtime,
     background: Runtime,
+    /// Replaces `background` within [`while_loading`], and has half as many threads.
+    loading: Runtime,
 }
 
 impl GuestThreads {
@@ -55,7 +67,12 @@ impl GuestThreads {
                 platform::lower_thread_priority(BACKGROUND_NICE).ok();
             })
             .build()?;
-        Ok(GuestThreads { runtimes: Some(Runtimes { foreground, background }) })
+        let loading = Builder::new_multi_thread()
+            .worker_threads(threads.div_ceil(2))
+            .thread_name("guests-loading")
+            .global_queue_interval(1)
+            .build()?;
+        Ok(GuestThreads { runtimes: Some(Runtimes { foreground, background, loading }) })
     }
 
     /// Returns the runtime on which calls start. A call that is made from it does not switch threads.
@@ -73,7 +90,7 @@ impl GuestThreads {
     where
         F: Future<Output: Send> + Send + 'static,
     {
-        let Runtimes { foreground, background } = self.runtimes();
+        let Runtimes { foreground, background, loading } = self.runtimes();
         let mut work = Some(pin_in_place(|| work(cpu.clone())));
         let begun = poll_fn(move |cx| {
             let Some(running) = &mut work else { return Poll::Pending };
@@ -94,7 +111,8 @@ impl GuestThreads {
             Err(rest) => rest,
         };
         let rest = LongWork { work: rest, foreground: foreground.handle().clone() };
-        AbortOnDropHandle::new(background.spawn(rest)).await.map_err(|error| error.to_string())
+        let threads = if LOADING.try_get().is_ok() { loading } else { background };
+        AbortOnDropHandle::new(threads.spawn(rest)).await.map_err(|error| error.to_string())
     }
 
     fn runtimes(&self) -> &Runtimes {
@@ -138,7 +156,8 @@ impl<F> Drop for LongWork<F> {
 impl Drop for GuestThreads {
     fn drop(&mut self) {
         // Dropping a runtime blocks on its threads, which panics inside another runtime.
-        if let Some(Runtimes { foreground, background }) = self.runtimes.take() {
+        if let Some(Runtimes { foreground, background, loading }) = self.runtimes.take() {
+            loading.shutdown_background();
             background.shutdown_background();
             foreground.shutdown_background();
         }
@@ -198,6 +217,19 @@ mod tests {
 
         assert_eq!(from_elsewhere, Err::<(), _>("the host is wrong".into()));
         assert_eq!(from_there, Err("the host is wrong".into()));
+    }
+
+    #[tokio::test]
+    async fn long_work_has_a_low_priority_unless_it_loads_a_plugin() {
+        let threads = GuestThreads::start(1).unwrap();
+        let work = |cpu: Arc<CpuMeter>| async move {
+            cpu.measure(std::pin::pin!(async { while !cpu.is_long() {} })).await;
+            tokio::task::yield_now().await;
+            thread::current().name().unwrap().to_owned()
+        };
+
+        assert_eq!(threads.run(meter(), work).await.unwrap(), "guests-patient");
+        assert_eq!(while_loading(threads.run(meter(), work)).await.unwrap(), "guests-loading");
     }
 
     fn meter() -> Arc<CpuMeter> {

@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 use super::called::Called;
 use super::collector::Collector;
 use super::version::Version;
+use crate::outboxes::Outboxes;
 use crate::runtime::Sandbox;
 use crate::runtime::call::Report;
 
@@ -18,6 +19,7 @@ use crate::runtime::call::Report;
 pub(crate) struct Guest {
     pub(crate) sandbox: Arc<Sandbox>,
     pub(crate) version: Arc<Version>,
+    outboxes: Arc<Outboxes>,
     /// Present if the manifest has `[batch]`.
     collector: Option<Arc<Collector>>,
 }
@@ -39,12 +41,26 @@ impl Handler for Guest {
 }
 
 impl Guest {
-    pub(crate) fn new(sandbox: Arc<Sandbox>, version: Arc<Version>) -> Guest {
-        Guest { collector: Collector::new(&sandbox, &version), sandbox, version }
+    pub(crate) fn new(sandbox: Arc<Sandbox>, outboxes: Arc<Outboxes>, version: Arc<Version>) -> Guest {
+        Guest { collector: Collector::new(&sandbox, &version), sandbox, outboxes, version }
     }
 
     /// Calls the plugin with one message.
     pub(super) async fn call(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> Called {
+        let proof = &self.version.proof;
+        let outbox = if proof.is_stored() { None } else { self.outboxes.get(&call.outbox) };
+        // Boxed, so that the calls of a proven version stay small.
+        if let Some(outbox) = &outbox {
+            Box::pin(proof.look_up(&self.outboxes, outbox)).await;
+        }
+        let called = self.call_and_judge(claim, past, call).await;
+        if let Some(outbox) = outbox.filter(|_| called.handled.outcome == Outcome::Success) {
+            Box::pin(proof.store(&self.version.name, &outbox)).await;
+        }
+        called
+    }
+
+    async fn call_and_judge(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> Called {
         if let Err(paced) = self.version.admit(claim) {
             return Called::without_call(paced);
         }

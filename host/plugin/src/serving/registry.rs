@@ -17,10 +17,13 @@ use super::canary::{Canary, CanaryHandler};
 use super::canary_progress::Decision;
 use super::endpoints::{EndpointDelivery, EndpointFanOut};
 use super::guest::Guest;
-use super::subscribers::{Declared, FAN_OUT_PLUGIN, FanOut, is_disowned};
+use super::renamed::AfterFormerNames;
+use super::subscribers::{Declared, FAN_OUT_PLUGIN, FanOut, is_disowned, names_before, renamed_topic};
 use super::usage::count_reload;
 use super::version::Version;
 use crate::cache::Cache;
+use crate::compile::Content;
+use crate::outboxes::Outboxes;
 use crate::runtime::Sandbox;
 
 /// A running plugin, with the settings that the relay needs.
@@ -37,6 +40,11 @@ pub(crate) struct Plugin {
 }
 
 impl Plugin {
+    /// Returns the canary's version if there is one, or else the running version.
+    pub(crate) fn newest(&self) -> &Arc<Version> {
+        self.canary.as_ref().map_or(&self.version, |canary| &canary.version)
+    }
+
     /// Returns the limits of its batches. A canary without batches could not take that many attempts at once.
     fn batch(&self) -> Option<BatchLimits> {
         let canary = self.canary.as_ref();
@@ -84,6 +92,7 @@ pub(crate) struct Registry {
     pub(crate) changing: Mutex<()>,
     /// The digest of the rolled-back version and the reason, by plugin name.
     pub(crate) rolled_back: Mutex<BTreeMap<String, (String, String)>>,
+    pub(crate) outboxes: Arc<Outboxes>,
     cache: Arc<Cache>,
     dir: PathBuf,
     sandbox: Arc<Sandbox>,
@@ -108,6 +117,7 @@ impl Registry {
             is_loading: AtomicBool::new(false),
             changing: Mutex::default(),
             rolled_back: Mutex::default(),
+            outboxes: Arc::default(),
             cache,
             dir,
             sandbox,
@@ -118,7 +128,7 @@ impl Registry {
 
     /// Creates a plugin without a canary. It gets messages once it is in the set.
     pub(crate) fn plugin(&self, version: Arc<Version>, file: PathBuf) -> Arc<Plugin> {
-        let handler = Arc::new(Guest::new(self.sandbox.clone(), version.clone()));
+        let handler = Arc::new(Guest::new(self.sandbox.clone(), self.outboxes.clone(), version.clone()));
         let concurrency = version.manifest.concurrency.unwrap_or(self.default_concurrency).max(1);
         Arc::new(Plugin {
             canary: None,
@@ -142,8 +152,8 @@ impl Registry {
             }
         };
         let handler = CanaryHandler {
-            stable: Guest::new(self.sandbox.clone(), old.version.clone()),
-            candidate: Guest::new(self.sandbox.clone(), canary.version.clone()),
+            stable: Guest::new(self.sandbox.clone(), self.outboxes.clone(), old.version.clone()),
+            candidate: Guest::new(self.sandbox.clone(), self.outboxes.clone(), canary.version.clone()),
             canary: canary.clone(),
             end: Arc::new(end),
         };
@@ -156,6 +166,30 @@ impl Registry {
             concurrency: old.concurrency,
             handler: EndpointDelivery::around(Arc::new(handler), &old.version, old.concurrency),
         })
+    }
+
+    pub(crate) fn save_last_good(&self, name: &str, content: &Content) {
+        if let Err(error) = self.cache.save_last_good(&self.dir, name, content) {
+            tracing::warn!(plugin = %name, "cannot cache plugin {name} for the next start: {error}");
+        }
+    }
+
+    /// Returns the plugin that owns the topic, or that has taken over its copies by a rename.
+    fn owner<'a>(&self, topic: &str, set: &'a PluginSet) -> Option<&'a Arc<Plugin>> {
+        set.owner(topic).or_else(|| set.owner(&renamed_topic(topic, &self.declared.load())?))
+    }
+
+    /// Makes an ordered route wait for the copies under its plugin's former names.
+    fn keep_order(&self, plugin: &Plugin, topic: &str, route: Route) -> Route {
+        let is_ordered = matches!(route.order, Order::ByKey { .. });
+        match is_ordered.then(|| names_before(&plugin.version.name, topic, &self.declared.load())).flatten() {
+            Some(names) => {
+                let handler =
+                    Arc::new(AfterFormerNames { inner: route.handler, names, outboxes: self.outboxes.clone() });
+                Route { handler, ..route }
+            }
+            None => route,
+        }
     }
 
     /// Returns the route of a topic that has subscribers.
@@ -201,10 +235,7 @@ impl Registry {
         let digest = canary.version.digest();
         let winner = if decision == Decision::Promote {
             tracing::info!(plugin = %name, %digest, "plugin {name} {} was promoted after {calls} calls", &digest[..12]);
-            let kept = self.cache.save_last_good(&self.dir, name, &canary.content);
-            if let Err(error) = kept {
-                tracing::warn!(plugin = %name, "cannot cache plugin {name} for the next start: {error}");
-            }
+            self.save_last_good(name, &canary.content);
             canary.version.clone()
         } else {
             let last = canary.version.stats.last_error().unwrap_or_default();
@@ -230,18 +261,18 @@ impl Handlers for Registry {
         {
             return Some(route);
         }
-        let Some(plugin) = set.owner(topic) else { return self.fan_out_route(topic, &set) };
+        let Some(plugin) = self.owner(topic, &set) else { return self.fan_out_route(topic, &set) };
         if is_disowned(&plugin.version.name, topic, &self.declared.load()) {
             return None;
         }
         match (plugin.version.manifest.endpoints.is_some(), CopyTopic::is_for_endpoints(topic)) {
-            (true, false) => return self.endpoint_fan_out_route(plugin),
+            (true, false) => return Some(self.keep_order(plugin, topic, self.endpoint_fan_out_route(plugin)?)),
             // The manifest has lost its `endpoints`. The copies wait, rather than go to the plugin's own URL.
             (false, true) => return None,
             _ => {}
         }
         let is_throttled = plugin.version.is_throttled();
-        Some(Route {
+        let route = Route {
             plugin: plugin.version.name.clone(),
             handler: plugin.handler.clone(),
             policy: plugin.policy.clone(),
@@ -251,7 +282,8 @@ impl Handlers for Registry {
             spacing: plugin.version.manifest.spacing,
             rate: plugin.version.manifest.rate,
             admission: plugin.version.admission(),
-        })
+        };
+        Some(self.keep_order(plugin, topic, route))
     }
 
     fn plugins(&self) -> usize {
@@ -263,7 +295,7 @@ impl Handlers for Registry {
     }
 
     fn digest(&self, topic: &str) -> Option<Arc<str>> {
-        Some(self.set.load().owner(topic)?.version.digest().clone())
+        Some(self.owner(topic, &self.set.load())?.version.digest().clone())
     }
 
     /// A message that dies before its fan-out is lost to every subscriber.
@@ -271,7 +303,7 @@ impl Handlers for Registry {
         let set = self.set.load();
         let subscribers =
             set.plugins.iter().filter(|plugin| plugin.subscriptions().any(|wanted| wanted.matches(topic)));
-        let plugins = set.owner(topic).map_or_else(|| subscribers.collect(), |owner| vec![owner]);
+        let plugins = self.owner(topic, &set).map_or_else(|| subscribers.collect(), |owner| vec![owner]);
         let topics = plugins.into_iter().filter_map(|plugin| plugin.version.dead_letter_topic.clone());
         Vec::from_iter(BTreeSet::from_iter(topics))
     }
@@ -301,9 +333,6 @@ impl Handlers for Registry {
 
     /// A canary's schedules apply at once. Ticks may be its only messages, and too few to promote it in years.
     fn schedules(&self) -> Vec<Schedule> {
-        let set = self.set.load();
-        let newest =
-            set.plugins.iter().map(|plugin| plugin.canary.as_ref().map_or(&plugin.version, |canary| &canary.version));
-        newest.flat_map(|version| version.manifest.schedules.clone()).collect()
+        self.set.load().plugins.iter().flat_map(|plugin| plugin.newest().manifest.schedules.clone()).collect()
     }
 }

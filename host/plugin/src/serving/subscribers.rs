@@ -10,6 +10,7 @@ use outboxd_base::handler::{CallControl, Handled, Handler};
 use outboxd_core::{
     Blame, Claim, CopyTopic, FollowUp, Lineage, Order, Outcome, Reason, Spreading, Subscription, TopicPattern,
 };
+use tokio::time::Instant;
 
 use super::version::Version;
 use crate::manifest::Manifest;
@@ -28,12 +29,42 @@ pub(crate) struct Declared {
     /// The topics that it wants to own.
     pub(crate) topics: Vec<TopicPattern>,
     pub(crate) order: Order,
+    /// The names that it had on this relay, oldest first. It delivers their copies too.
+    pub(crate) former_names: Vec<FormerName>,
+}
+
+#[derive(Clone)]
+pub(crate) struct FormerName {
+    pub(crate) name: String,
+    pub(crate) until: Instant,
+}
+
+/// Returns the topic that these copies would have under their subscriber's current name, if it was renamed.
+pub(super) fn renamed_topic(topic: &str, declared: &[Declared]) -> Option<String> {
+    let copies = CopyTopic::parse(topic)?;
+    let renamed = declared.iter().find(|declared| declared.was_named(copies.plugin()))?;
+    Some(copies.for_plugin(&renamed.name).to_string())
+}
+
+/// Returns the names that `plugin` had before the one in `topic`.
+pub(super) fn names_before(plugin: &str, topic: &str, declared: &[Declared]) -> Option<Vec<FormerName>> {
+    let name = CopyTopic::parse(topic)?.plugin();
+    let own = declared.iter().find(|own| own.name == plugin && (name == plugin || own.was_named(name)))?;
+    let names = Vec::from_iter(own.former_names.iter().take_while(|former| former.name != name).cloned());
+    (!names.is_empty()).then_some(names)
 }
 
 impl Declared {
     pub(crate) fn of(name: &str, manifest: &Manifest) -> Declared {
         let (subscriptions, topics) = (manifest.subscriptions.clone(), manifest.topics.clone());
-        Declared { name: name.into(), is_valid: true, subscriptions, topics, order: manifest.order }
+        Declared {
+            name: name.into(),
+            is_valid: true,
+            subscriptions,
+            topics,
+            order: manifest.order,
+            former_names: vec![],
+        }
     }
 
     pub(crate) fn may_subscribe(&self) -> bool {
@@ -62,7 +93,19 @@ impl Declared {
         }
     }
 
-    fn subscribes_to(&self, topic: &str) -> bool {
+    pub(crate) fn was_named(&self, name: &str) -> bool {
+        self.former_names.iter().any(|former| former.name == name)
+    }
+
+    pub(crate) fn has_copies_in(&self, topic: &str) -> bool {
+        self.subscriptions.iter().any(|subscription| subscription.original(&self.name, topic).is_some())
+    }
+
+    pub(crate) fn claims(&self, topic: &str) -> bool {
+        self.topics.iter().any(|pattern| pattern.matches(topic))
+    }
+
+    pub(crate) fn subscribes_to(&self, topic: &str) -> bool {
         self.subscriptions.iter().any(|subscription| subscription.matches(topic))
     }
 
@@ -70,8 +113,7 @@ impl Declared {
     fn wants(&self, topic: &str) -> Option<Order> {
         if self.is_valid {
             // A plugin that claims a topic with subscribers is rejected, and is told to subscribe as well.
-            let claims = self.topics.iter().any(|pattern| pattern.matches(topic));
-            return (claims || self.subscribes_to(topic)).then_some(self.order);
+            return (self.claims(topic) || self.subscribes_to(topic)).then_some(self.order);
         }
         // A surplus copy can be discarded, but a missing one cannot be made later.
         let is_surplus = !self.subscriptions.is_empty() && !self.subscribes_to(topic);
@@ -89,7 +131,7 @@ pub(super) fn is_disowned(owner: &str, topic: &str, declared: &[Declared]) -> bo
 
 /// Returns who gets a copy of `topic`. That is nobody unless a running version subscribes to it.
 fn recipients<'a>(topic: &str, serving: &[&'a Version], declared: &'a [Declared]) -> Vec<(&'a str, Order)> {
-    // A version whose manifest was removed or renamed only delivers the copies that it has.
+    // A version whose manifest was disabled or renamed only delivers the copies that it has.
     let subscribes = |version: &&&Version| {
         version.manifest.subscriptions.iter().any(|subscription| subscription.matches(topic))
             && declared.iter().any(|declared| *declared.name == *version.name)

@@ -9,6 +9,7 @@ use outboxd_core::failure::{Fault, Past};
 use outboxd_core::{Admission, Blame, Claim, Health, Outcome, Reason, Target};
 use parking_lot::{Mutex, MutexGuard};
 
+use super::proof::Proof;
 use super::usage::Usage;
 use crate::manifest::Manifest;
 use crate::runtime::call::Report;
@@ -27,6 +28,7 @@ pub(crate) struct Version {
     pub(crate) previous: OnceLock<Arc<str>>,
     pub(crate) stats: Stats,
     pub(super) usage: Usage,
+    pub(super) proof: Proof,
     health: Mutex<Health>,
 }
 
@@ -44,6 +46,7 @@ impl Version {
         manifest: Manifest,
         dead_letter_topic: Option<String>,
         code: Arc<GuestCode>,
+        proof: Proof,
     ) -> Version {
         Version {
             name: name.into(),
@@ -54,6 +57,7 @@ impl Version {
             previous: OnceLock::new(),
             stats: Stats::default(),
             usage: Usage::new(name.into()),
+            proof,
             health: Mutex::default(),
         }
     }
@@ -115,7 +119,7 @@ impl Version {
     /// Returns whether a retry without an external cause counts as a fault.
     fn suspects(&self, reason: Reason, claim: &Claim, past: &Past) -> bool {
         match reason {
-            Reason::Denied => !self.health().has_succeeded(),
+            Reason::Denied => self.health().suspects_denial(),
             _ => self.health().suspects_retry(!past.is_retry, self.manifest.retry.is_final(claim.attempt)),
         }
     }
@@ -140,7 +144,11 @@ impl Version {
     }
 
     fn health(&self) -> MutexGuard<'_, Health> {
-        self.health.lock()
+        let mut health = self.health.lock();
+        if self.proof.is_stored() {
+            health.prove();
+        }
+        health
     }
 }
 

@@ -12,7 +12,7 @@ pub(crate) use effects::resumed_from;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Base64;
@@ -311,6 +311,10 @@ const FILE_BYTES_MAX: u64 = 2 << 20;
 
 /// Reads the test cases next to a component, sorted by file name. Returns none if their folder is missing.
 pub fn read_goldens(component: &Path) -> Result<Vec<(String, Golden)>, String> {
+    test_case_paths(component)?.iter().map(|path| read_test_case(path)).collect()
+}
+
+pub(crate) fn test_case_paths(component: &Path) -> Result<Vec<PathBuf>, String> {
     let dir = component.with_extension("tests");
     // Report every other error, since the version might fail the test cases that cannot be read.
     let unreadable = |error: io::Error| format!("its test cases in {dir:?} cannot be read: {error}");
@@ -325,7 +329,7 @@ pub fn read_goldens(component: &Path) -> Result<Vec<(String, Golden)>, String> {
     if files.len() > FILES_MAX {
         return Err(format!("{dir:?} has more than {FILES_MAX} test cases"));
     }
-    files.iter().map(|path| read_test_case(path)).collect()
+    Ok(files)
 }
 
 fn read_test_case(path: &Path) -> Result<(String, Golden), String> {

@@ -59,6 +59,8 @@ const GROUPS: &[(&str, &[Metric])] = &[
     ]),
     ("Plugins", &[
         Metric(Gauge, "outboxd_plugin_info{plugin,digest}", "1 for each plugin version in use"),
+        Metric(Gauge, "outboxd_plugin_state{plugin,state}",
+            "1 for the plugin's state: loading, live or rejected. A rejected plugin is also live while its last good version runs"),
         Metric(Gauge, "outboxd_plugin_concurrency{plugin}", "How many calls the plugin may run at once on this relay"),
         Metric(Gauge, "outboxd_plugin_concurrency_cause{plugin,cause}",
             "1 for what keeps it from running more: demand, latency, refusals, failures, memory, maximum, plugin-setting or relay-setting"),

@@ -44,6 +44,17 @@ pub async fn upkeep_until(metrics: PrometheusHandle, end: CancellationToken) {
     }
 }
 
+/// Renders what `record` records, and keeps none of it. The process's recorder cannot drop a series.
+#[doc(hidden)]
+pub fn render_once(record: impl FnOnce()) -> String {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    metrics::with_local_recorder(&recorder, || {
+        catalog::describe();
+        record();
+    });
+    recorder.handle().render()
+}
+
 /// Installs the recorder of this process and describes every metric. Must be called only once.
 pub fn install() -> Result<PrometheusHandle, BuildError> {
     let handle = PrometheusBuilder::new()

@@ -57,8 +57,8 @@ fn row(plugin: &Value) -> Vec<String> {
     };
     let loaded = loaded.map(|ms| humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms)).to_string());
     let errors = match (plugin["error"].as_str(), plugin["last_error"].as_str()) {
-        (Some(file), _) => file,
-        (None, last) => last.unwrap_or_default(),
+        (Some(error), _) => format!("rejected: {error}"),
+        (None, last) => last.unwrap_or_default().into(),
     };
     vec![
         text(&plugin["name"]),
@@ -78,6 +78,6 @@ fn row(plugin: &Value) -> Vec<String> {
         loaded.unwrap_or_default(),
         number(&plugin["calls"]),
         number(&plugin["faults"]),
-        errors.to_owned(),
+        errors,
     ]
 }

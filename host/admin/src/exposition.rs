@@ -1,0 +1,28 @@
+//! The text of `/metrics`.
+
+use metrics::gauge;
+use metrics_exporter_prometheus::PrometheusHandle;
+use outboxd_plugin::PluginInfo;
+use outboxd_relay::metrics::render_once;
+
+/// The most plugins without a live version that get series. A folder may have any number of broken files.
+const NOT_LIVE_MAX: usize = 1000;
+
+/// The plugins' series are computed for each scrape, so that a replaced version leaves none behind.
+pub fn render(metrics: &PrometheusHandle, plugins: &[PluginInfo]) -> String {
+    metrics.run_upkeep();
+    let (live, others): (Vec<_>, Vec<_>) = plugins.iter().partition(|plugin| plugin.is_live());
+    let of_plugins = render_once(|| live.into_iter().chain(others.into_iter().take(NOT_LIVE_MAX)).for_each(record));
+    outboxd_base::escape::metrics(&(metrics.render() + &of_plugins)).into_owned()
+}
+
+fn record(plugin: &PluginInfo) {
+    for (state, applies) in
+        [("loading", plugin.is_loading()), ("live", plugin.is_live()), ("rejected", plugin.error.is_some())]
+    {
+        gauge!("outboxd_plugin_state", "plugin" => plugin.name.clone(), "state" => state).set(u8::from(applies));
+    }
+    if let Some(digest) = plugin.digest.clone().filter(|_| plugin.is_live()) {
+        gauge!("outboxd_plugin_info", "plugin" => plugin.name.clone(), "digest" => digest).set(1);
+    }
+}

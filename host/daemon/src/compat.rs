@@ -1,0 +1,38 @@
+//! The released entry points, which require no plugin.
+
+use metrics_exporter_prometheus::PrometheusHandle;
+use outboxd_config::Config;
+use outboxd_relay::delivery::Stopped;
+use outboxd_store::StoreOptions;
+use tokio_util::sync::CancellationToken;
+
+use crate::reload::LoadConfig;
+use crate::{Daemon, RequiredPlugins};
+
+impl Daemon {
+    /// Starts everything but the delivery loop, and waits for as long as a single `database` is unavailable. Returns
+    /// `None` if `shutdown` comes first. Each SIGHUP calls `load`.
+    pub async fn start(
+        config: Config,
+        options: &StoreOptions,
+        load: LoadConfig,
+        metrics: PrometheusHandle,
+        shutdown: &CancellationToken,
+    ) -> anyhow::Result<Option<Daemon>> {
+        Daemon::open(config, options, RequiredPlugins::None, load, metrics, shutdown).await
+    }
+}
+
+/// Delivers what is due, and prints a summary on stderr. A database that is unavailable is an error.
+pub async fn run_once(
+    config: &Config,
+    options: &StoreOptions,
+    shutdown: &CancellationToken,
+) -> anyhow::Result<Stopped> {
+    crate::once::deliver_once(config, options, RequiredPlugins::None, shutdown).await
+}
+
+/// Delivers what is due in every outbox, and prints a summary on stderr.
+pub async fn run_all_once(config: &Config, shutdown: &CancellationToken) -> anyhow::Result<Stopped> {
+    crate::fleet::deliver_all_once(config, RequiredPlugins::None, shutdown).await
+}

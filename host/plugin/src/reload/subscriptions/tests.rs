@@ -1,0 +1,153 @@
+use outboxd_core::{Order, Subscription, TopicPattern};
+
+use super::*;
+
+/// A manifest without settings. `_NAME` is a disabled one.
+fn file(name: &str, inode: u64, subscribe: &[&str]) -> ManifestFile {
+    let subscriptions = subscribe.iter().map(|topic| Subscription(TopicPattern::parse(topic).unwrap())).collect();
+    let declared = Declared {
+        name: name.into(),
+        is_valid: true,
+        subscriptions,
+        topics: vec![],
+        order: Order::None,
+        former_names: vec![],
+    };
+    let destination = Some(Destination { settings: BTreeMap::new(), hosts: vec![] });
+    ManifestFile { path: name.into(), flaw: None, declared, identity: Some((1, inode, 0, 0, 0)), destination }
+}
+
+fn webhook(name: &str, inode: u64, url: &str) -> ManifestFile {
+    let destination = Some(Destination { settings: [("url".into(), url.into())].into(), hosts: vec![] });
+    ManifestFile { destination, ..file(name, inode, &["orders"]) }
+}
+
+fn invalid(name: &str, inode: u64) -> ManifestFile {
+    let mut file = ManifestFile { destination: None, ..file(name, inode, &[]) };
+    file.declared.is_valid = false;
+    file
+}
+
+fn dangling(name: &str) -> ManifestFile {
+    ManifestFile { identity: None, ..invalid(name, 0) }
+}
+
+fn crm() -> ManifestFile {
+    webhook("crm", 1, "/crm")
+}
+
+/// The rename of `crm`.
+fn sales() -> ManifestFile {
+    webhook("sales", 2, "/crm")
+}
+
+struct Scans {
+    subscriptions: Subscriptions,
+    now: Instant,
+}
+
+impl Scans {
+    fn new() -> Scans {
+        Scans { subscriptions: Subscriptions::default(), now: Instant::now() }
+    }
+
+    /// Scans a second later, and returns the subscribers, each as `FORMER>NAME`.
+    fn next(&mut self, files: Vec<ManifestFile>, code: &[(&str, u8)]) -> String {
+        let (disabled, manifests): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| file.name().starts_with('_'));
+        let disabled = disabled.iter().map(|file| (file.name()[1..].into(), file.identity.unwrap())).collect();
+        let code = code.iter().map(|(name, byte)| (*name, [*byte; 32])).collect();
+        self.now += Duration::from_secs(1);
+        self.subscriptions.update(&Listing { manifests: &manifests, disabled: &disabled, code }, self.now);
+        self.subscriptions.expire(self.now);
+        let subscribers = self.subscriptions.declared().into_iter().filter(Declared::may_subscribe);
+        let names = subscribers
+            .map(|one| String::from_iter(one.former_names.into_iter().map(|former| former.name + ">")) + &one.name);
+        Vec::from_iter(names).join(" ")
+    }
+}
+
+/// Starts with `crm`, and returns the subscribers after each further scan.
+fn subscribers<const N: usize>(folders: [Vec<ManifestFile>; N]) -> [String; N] {
+    let mut scans = Scans::new();
+    scans.next(vec![crm()], &[]);
+    folders.map(|files| scans.next(files, &[]))
+}
+
+#[test]
+fn a_subscription_ends_after_the_grace_if_its_manifest_is_disabled_or_valid_without_it() {
+    assert_eq!(subscribers([(); 3].map(|()| vec![file("_crm", 1, &[])])), ["crm", "crm", ""]);
+    assert_eq!(subscribers([(); 3].map(|()| vec![file("crm", 1, &[])])), ["crm", "crm", ""]);
+}
+
+#[test]
+fn a_missing_subscriber_gets_copies_for_ten_minutes_or_until_it_is_disabled() {
+    assert_eq!(subscribers([(); 601].map(|()| vec![]))[599..], ["crm", ""]);
+    assert_eq!(subscribers([vec![], vec![file("_crm", 2, &[])]]), ["crm", ""]);
+}
+
+#[test]
+fn a_backup_does_not_turn_a_deploy_into_an_unsubscribe() {
+    let backup = || file("_crm", 2, &[]);
+
+    assert_eq!(
+        subscribers([vec![crm(), backup()], vec![], vec![backup()], vec![backup()], vec![backup()]]),
+        ["crm"; 5]
+    );
+}
+
+#[test]
+fn a_replaced_subscription_overlaps_with_its_successor() {
+    let mut scans = Scans::new();
+    scans.next(vec![crm()], &[]);
+
+    let patterns = [(); 3].map(|()| {
+        scans.next(vec![file("crm", 1, &["orders.*"])], &[]);
+        Vec::from_iter(scans.subscriptions.declared()[0].subscriptions.iter().map(ToString::to_string)).join(" ")
+    });
+
+    assert_eq!(patterns, ["orders orders.*", "orders orders.*", "orders.*"]);
+}
+
+#[test]
+fn an_invalid_manifest_never_ends_a_subscription() {
+    assert_eq!(subscribers([(); 700].map(|()| vec![invalid("crm", 1)])), ["crm"; 700]);
+    assert_eq!(subscribers([(); 700].map(|()| vec![dangling("crm")])), ["crm"; 700]);
+}
+
+#[test]
+fn a_slow_save_whose_first_lines_are_valid_keeps_the_subscription() {
+    let saves = [invalid("crm", 1), file("crm", 1, &[]), file("crm", 1, &[]), crm(), file("crm", 1, &[])];
+
+    assert_eq!(subscribers(saves.map(|file| vec![file])), ["crm"; 5]);
+}
+
+#[test]
+fn a_newcomer_with_the_same_subscriptions_and_settings_is_a_rename() {
+    let folders = [vec![], vec![sales()], vec![sales()], vec![webhook("leads", 3, "/crm")], vec![crm()]];
+
+    assert_eq!(subscribers(folders), ["crm", "crm>sales", "crm>sales", "crm>sales>leads", "sales>leads>crm"]);
+}
+
+#[test]
+fn a_rename_in_a_config_map_is_one_swap() {
+    let folders = [vec![dangling("crm"), sales()], vec![dangling("crm"), sales()], vec![sales()]];
+
+    assert_eq!(subscribers(folders), ["crm>sales"; 3]);
+}
+
+#[test]
+fn another_subscriber_neither_waits_for_a_missing_one_nor_replaces_it() {
+    assert_eq!(subscribers([vec![webhook("lake", 2, "/lake")]]), ["crm lake"]);
+    assert_eq!(subscribers([vec![crm(), sales()], vec![], vec![sales()]]), ["crm sales"; 3]);
+}
+
+#[test]
+fn without_settings_the_code_tells_a_rename_from_another_subscriber() {
+    for (code, expected) in [(1, "crm>sales"), (2, "crm sales")] {
+        let mut scans = Scans::new();
+        scans.next(vec![file("crm", 1, &["orders"])], &[("crm", 1)]);
+
+        assert_eq!(scans.next(vec![file("sales", 2, &["orders"])], &[]), "crm");
+        assert_eq!(scans.next(vec![file("sales", 2, &["orders"])], &[("sales", code)]), expected);
+    }
+}

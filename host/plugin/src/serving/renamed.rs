@@ -1,0 +1,70 @@
+//! Keeps each key's order across a subscriber's rename. Its copies are then in two topics, and the store orders only
+//! within one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use outboxd_base::handler::{CallControl, Handled, Handler};
+use outboxd_core::failure::{CallDetails, Past};
+use outboxd_core::{Blame, Claim, CopyTopic, KeyBacklog, Outcome, Reason};
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use super::subscribers::FormerName;
+use crate::outboxes::{AttachedOutbox, Outboxes};
+
+/// How long after a name has ended a fan-out that was in flight may still write a copy for it.
+pub(crate) const LAST_COPY_WITHIN: Duration = Duration::from_secs(60);
+
+/// Releases a message while its key has unfinished copies under a former name. Other keys don't wait.
+pub(super) struct AfterFormerNames {
+    pub(super) inner: Arc<dyn Handler>,
+    pub(super) names: Vec<FormerName>,
+    pub(super) outboxes: Arc<Outboxes>,
+}
+
+#[async_trait]
+impl Handler for AfterFormerNames {
+    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
+        self.attempt(claim, &Past::default(), call).await.0
+    }
+
+    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, CallDetails) {
+        if let Some(outbox) = self.outboxes.get(&call.outbox)
+            && let Err(error) = self.check_is_next(claim, &outbox).await
+        {
+            let released = Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host };
+            return (Handled::new(released), CallDetails::default());
+        }
+        self.inner.attempt(claim, past, call).await
+    }
+
+    fn threads(&self) -> Option<Handle> {
+        self.inner.threads()
+    }
+}
+
+impl AfterFormerNames {
+    async fn check_is_next(&self, claim: &Claim, outbox: &AttachedOutbox) -> Result<(), String> {
+        let (Some(key), Some(copies)) = (&claim.message.key, CopyTopic::parse(&claim.message.topic)) else {
+            return Ok(());
+        };
+        for former in &self.names {
+            let topic = copies.for_plugin(&former.name).to_string();
+            if outbox.empty_at.lock().get(&topic).is_some_and(|at| *at > former.until + LAST_COPY_WITHIN) {
+                continue;
+            }
+            let waits = format!("its subscriber was renamed, so it waits for its key's earlier copies in {topic:?}");
+            let earlier = topic.clone();
+            let key = key.clone();
+            match outbox.run(|store| async move { store.key_backlog(&earlier, &key).await }).await {
+                Ok(KeyBacklog::Empty) => drop(outbox.empty_at.lock().insert(topic, Instant::now())),
+                Ok(KeyBacklog::OtherKeys) => {}
+                Ok(KeyBacklog::MayHaveKey) => return Err(waits),
+                Err(error) => return Err(format!("{waits}: {error}")),
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,120 @@
+//! A subscriber whose files are missing returns under another name, or not at all.
+
+use std::fs;
+use std::ops::RangeInclusive;
+
+use outboxd_test_support::receiver::{Answer, Receiver};
+use outboxd_test_support::sql::execute;
+use outboxd_test_support::stage::{RelayProcess, Stage};
+
+use super::{numbers, use_defaults, wait_for_rows, webhook, write};
+
+crate::on_every_database! {
+    the_untried_copies_of_a_gap_are_discarded_and_can_be_redriven,
+}
+
+fn subscribe(stage: &Stage, name: &str, url: &str) {
+    let manifest = webhook("component = 'builtin:webhook'\nsubscribe = ['orders']\nordered = true", url);
+    write(&stage.plugins().join(format!("{name}.toml")), manifest);
+}
+
+fn publish(stage: &Stage, key: &str, numbers: RangeInclusive<u64>) {
+    stage.publish_lines_of_key("orders", key, &Vec::from_iter(numbers.map(|number| number.to_string())));
+}
+
+/// Starts relays with the subscribers `crm` and `lake`.
+fn start<const N: usize>(stage: &Stage, receiver: &Receiver) -> [RelayProcess; N] {
+    use_defaults(stage, "");
+    subscribe(stage, "crm", &receiver.url("/crm"));
+    subscribe(stage, "lake", &receiver.url("/lake"));
+    let relays = [(); N].map(|()| stage.relay());
+    all_log(&relays, "serves crm/orders");
+    relays
+}
+
+fn all_log(relays: &[RelayProcess], text: &str) {
+    relays.iter().for_each(|relay| relay.wait_for_log(text));
+}
+
+#[test]
+fn a_renamed_subscriber_gets_each_event_once_and_in_order_and_a_dead_letter_blocks_only_its_key() {
+    let stage = Stage::any();
+    let receiver = Receiver::start();
+    receiver.answer(|request| Answer::status(if request.path == "/crm" && request.json() == 101 { 410 } else { 200 }));
+    let relays: [_; 3] = start(&stage, &receiver);
+    fs::remove_file(stage.plugins().join("crm.toml")).unwrap();
+    all_log(&relays, "plugin crm was removed");
+    publish(&stage, "healthy", 1..=20);
+    publish(&stage, "blocked", 101..=102);
+    wait_for_rows(&stage, "topic = 'lake/orders' and state = 'delivered'", 22);
+    stage.outboxd(&["pause", "crm/orders"]).ok();
+
+    subscribe(&stage, "sales", &receiver.url("/crm"));
+    all_log(&relays, "serves sales/orders");
+    publish(&stage, "healthy", 21..=25);
+    publish(&stage, "blocked", 103..=103);
+    wait_for_rows(&stage, "last_error like '%earlier copies in \"crm/orders\"%'", 2);
+    stage.outboxd(&["resume", "crm/orders"]).ok();
+
+    wait_for_rows(&stage, "topic = 'sales/orders' and state = 'delivered'", 5);
+    receiver.answer(|_| Answer::status(200));
+    stage.outboxd(&["redrive", "--topic", "crm/orders"]).ok();
+    wait_for_rows(&stage, "state <> 'delivered'", 0);
+    let (healthy, blocked): (Vec<_>, Vec<_>) = numbers(&receiver, "/crm").into_iter().partition(|number| *number < 100);
+    assert_eq!(healthy, Vec::from_iter(1..=25));
+    assert_eq!(blocked, [101, 101, 102, 103]);
+}
+
+fn the_untried_copies_of_a_gap_are_discarded_and_can_be_redriven(stage: Stage) {
+    let receiver = Receiver::start();
+    let [relay] = start(&stage, &receiver);
+    stage.outboxd(&["pause", "crm/orders"]).ok();
+    publish(&stage, "before", 1..=1);
+    wait_for_rows(&stage, "topic = 'crm/orders'", 1);
+    fs::remove_file(stage.plugins().join("crm.toml")).unwrap();
+    relay.wait_for_log("plugin crm was removed");
+    publish(&stage, "gap", 2..=6);
+    wait_for_rows(&stage, "topic = 'crm/orders'", 6);
+
+    // This ends the gap as the ten minutes would.
+    write(&stage.plugins().join("_crm.toml"), "");
+    wait_for_rows(
+        &stage,
+        "reason = 'discarded' and exists (select 1 from outbox_interventions where via = 'relay')",
+        5,
+    );
+    publish(&stage, "after", 7..=7);
+    wait_for_rows(&stage, "topic = 'lake/orders'", 7);
+
+    subscribe(&stage, "crm", &receiver.url("/crm"));
+    stage.outboxd(&["resume", "crm/orders"]).ok();
+    wait_for_rows(&stage, "topic = 'crm/orders' and state = 'delivered'", 1);
+    stage.outboxd(&["redrive", "--topic", "crm/orders", "--reason", "discarded"]).ok();
+    wait_for_rows(&stage, "state <> 'delivered'", 0);
+    assert_eq!(numbers(&receiver, "/crm"), [1, 2, 3, 4, 5, 6]);
+}
+
+#[test]
+#[ignore = "it takes ten minutes; tests/long deploys runs it"]
+fn after_ten_minutes_the_copies_are_discarded_unless_another_relay_delivers_them() {
+    let stage = Stage::any();
+    let receiver = Receiver::start();
+    subscribe(&stage, "mail", &receiver.url("/mail"));
+    let [relay] = start(&stage, &receiver);
+    let slow =
+        webhook("component = 'builtin:webhook'\ntopics = ['mail/orders']\nlimits.rate = '2/m'", &receiver.url("/mail"));
+    write(&stage.path().join("elsewhere/slow.toml"), slow);
+    let _other = stage.relay_with(&["--plugins", "elsewhere"]);
+    for name in ["crm", "mail"] {
+        fs::remove_file(stage.plugins().join(format!("{name}.toml"))).unwrap();
+        relay.wait_for_log(&format!("plugin {name} was removed"));
+    }
+
+    for number in 0..116 {
+        execute(&stage.database, &format!("insert into outbox (topic, payload) values ('orders', '{number}')"));
+        std::thread::sleep(std::time::Duration::from_secs(5));
+    }
+
+    relay.wait_for_log("\"mail/orders\" are not discarded");
+    wait_for_rows(&stage, "reason = 'discarded'", 116);
+}

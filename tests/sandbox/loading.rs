@@ -1,0 +1,161 @@
+//! What runs while a plugin is loading, and after a rejection whose cause has ended.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use outboxd::plugin::{PluginHost, PluginOptions};
+use outboxd_core::Outcome;
+use tempfile::TempDir;
+
+use crate::folder::{
+    cancels, compiled_by, deliver, entry, large, skip_time, start_with, until, until_answers, watching_with,
+};
+use crate::guest::build;
+use crate::harness::claim;
+
+/// A folder whose compiler waits with large components while the file `hold` exists, and dies while `kill` does.
+struct Site {
+    plugins: TempDir,
+    other: TempDir,
+    options: PluginOptions,
+}
+
+impl Site {
+    fn new() -> Site {
+        let plugins = tempfile::tempdir().unwrap();
+        let other = tempfile::tempdir().unwrap();
+        let script = format!(
+            "cd {:?}; cat >$$; [ ! -e kill ] || kill -9 $$\n\
+             while [ -e hold ] && [ $(wc -c <$$) -gt 100000 ]; do sleep 0.05; done; COMPILE <$$",
+            other.path()
+        );
+        Site { options: compiled_by(plugins.path(), other.path(), &script), plugins, other }
+    }
+
+    fn put(&self, name: &str, manifest: &str, component: Vec<u8>) {
+        fs::write(self.plugins.path().join(format!("{name}.toml")), manifest).unwrap();
+        fs::write(self.plugins.path().join(format!("{name}.wasm")), component).unwrap();
+    }
+
+    fn create(&self, file: &str) -> PathBuf {
+        let path = self.other.path().join(file);
+        fs::write(&path, "").unwrap();
+        path
+    }
+
+    async fn started(&self) -> Arc<PluginHost> {
+        let host = start_with(self.options.clone());
+        host.scan_once().await;
+        host
+    }
+}
+
+fn small(response: &str) -> Vec<u8> {
+    build(&cancels(response))
+}
+
+async fn responds(host: &PluginHost, topic: &str, response: &str) -> bool {
+    deliver(host, topic).await == Some(Outcome::Cancel { error: response.into() })
+}
+
+#[tokio::test]
+async fn at_a_start_a_slow_plugin_holds_only_its_own_topics_and_its_replaced_version_does_not_run() {
+    let site = Site::new();
+    site.put("orders", "", small("replaced"));
+    site.started().await;
+    site.put("orders", "rollout.canary = 0.01", large("new"));
+    site.put("crm", "subscribe = ['users']", large("crm"));
+    let hold = site.create("hold");
+
+    let relay = watching_with(site.options.clone());
+    let host = &relay.host;
+    until("the scan", async || host.list().len() == 2).await;
+    site.put("lake", "subscribe = ['users']", small("lake"));
+    until("the small plugin", async || responds(host, "lake/users", "lake").await).await;
+
+    assert_eq!(deliver(host, "orders").await, None);
+    assert_eq!(entry(host, "orders").state, "loading");
+    assert_eq!(host.not_live(), ["crm", "orders"]);
+    let fan_out = host.handlers().route("users").unwrap().handler;
+    assert_eq!(fan_out.handle(&claim("{}"), Default::default()).await.follow_ups.len(), 2);
+    fs::remove_file(hold).unwrap();
+    until_answers(host, "new").await;
+    assert_eq!(entry(host, "orders").state, "live");
+}
+
+#[tokio::test]
+async fn a_reload_switches_related_plugins_together_and_others_at_once() {
+    let site = Site::new();
+    let publishes = "grants.publish = ['mail']";
+    for (name, manifest) in [("orders", publishes), ("mail", ""), ("users", "")] {
+        site.put(name, manifest, small("old"));
+    }
+    let host = site.started().await;
+    let hold = site.create("hold");
+    site.put("mail", "", large("new"));
+    site.put("orders", publishes, small("new"));
+    site.put("users", "", small("the largest small one, which is compiled last"));
+
+    tokio::join!(host.scan_once(), async {
+        until("the unrelated plugin", async || !responds(&host, "users", "old").await).await;
+        assert!(responds(&host, "orders", "old").await && responds(&host, "mail", "old").await);
+        fs::remove_file(hold).unwrap();
+    });
+
+    assert!(responds(&host, "orders", "new").await && responds(&host, "mail", "new").await);
+}
+
+#[tokio::test]
+async fn a_version_that_is_replaced_while_it_loads_never_runs() {
+    let site = Site::new();
+    let hold = site.create("hold");
+    site.put("orders", "", large("first"));
+    let relay = watching_with(site.options.clone());
+    until("the scan", async || !relay.host.list().is_empty()).await;
+
+    site.put("orders", "", small("second"));
+    until_answers(&relay.host, "second").await;
+    fs::remove_file(hold).unwrap();
+    // It is compiled after the first version.
+    site.put("mail", "", large("mail"));
+    relay.host.scan_once().await;
+
+    assert!(responds(&relay.host, "orders", "second").await);
+}
+
+#[tokio::test]
+async fn a_rejection_ends_by_itself_when_the_compiler_works_again_or_a_privilege_is_granted() {
+    let mut site = Site::new();
+    let is_granted = Arc::new(AtomicBool::new(false));
+    let privilege = is_granted.clone();
+    site.options.missing_insert =
+        Some(Arc::new(move || Box::pin(std::future::ready((!privilege.load(Relaxed)).then(|| "grant".into())))));
+    site.put("orders", "", small("orders"));
+    site.put("crm", "subscribe = ['users']", small("crm"));
+    let kill = site.create("kill");
+    let host = site.started().await;
+    assert_eq!(["crm", "orders"].map(|name| entry(&host, name).state), ["bad"; 2]);
+
+    fs::remove_file(kill).unwrap();
+    is_granted.store(true, Relaxed);
+    skip_time(60).await;
+    host.scan_once().await;
+
+    assert!(host.list().iter().all(|plugin| plugin.state == "live" && plugin.error.is_none()), "{:?}", host.list());
+}
+
+#[tokio::test]
+async fn a_conflict_at_a_start_falls_back_to_the_last_good_version() {
+    let site = Site::new();
+    site.put("orders", "", small("old"));
+    site.put("mail", "", small("mail"));
+    site.started().await;
+    site.put("orders", "topics = ['orders', 'mail']", small("new"));
+
+    let host = site.started().await;
+
+    assert!(responds(&host, "orders", "old").await && responds(&host, "mail", "mail").await);
+    assert!(entry(&host, "orders").error.unwrap().contains("handled by both"));
+}

@@ -35,7 +35,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, outbox: eu }
             exp_annotations:
-              summary: "outbox eu is unreachable or not migrated; see: outboxd doctor"
+              summary: "outbox eu is unreachable, not migrated or of another environment; see: outboxd doctor"
               page: "https://outboxd.example/"
       - alertname: OutboxdDown
         eval_time: 11m
@@ -258,3 +258,17 @@ tests:
     alert_rule_test:
       - { alertname: OutboxdMessagesLate, eval_time: 12m, exp_alerts: [] }
       - { alertname: OutboxdTopicUnrouted, eval_time: 12m, exp_alerts: [] }
+  - name: a relay that refuses to deliver pages, unless its database is down
+    interval: 1m
+    input_series:
+      - { series: 'outboxd_delivery_stopped{instance="a"}', values: 1x5 }
+      - { series: 'outboxd_delivery_stopped{instance="b"}', values: 1x5 }
+      - { series: 'outboxd_database_up{instance="b"}', values: 0x5 }
+    alert_rule_test:
+      - alertname: OutboxdDeliveryStopped
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: page, instance: a }
+            exp_annotations:
+              summary: "relay a reaches its database but delivers nothing; its /readyz says why"
+              page: "http://127.0.0.1:8787/"

@@ -30,12 +30,19 @@ groups:
         annotations:
           summary: "relay {{ $labels.instance }} cannot reach its database; see: outboxd doctor"
           page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
+      - alert: OutboxdDeliveryStopped
+        expr: outboxd_delivery_stopped == 1 unless outboxd_database_up == 0
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "relay {{ $labels.instance }} reaches its database but delivers nothing; its /readyz says why"
+          page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
       - alert: OutboxdOutboxDown
         expr: max by (outbox) (outboxd_outboxes{state="down"}) > 0
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "outbox {{ $labels.outbox }} is unreachable or not migrated; see: outboxd doctor"
+          summary: "outbox {{ $labels.outbox }} is unreachable, not migrated or of another environment; see: outboxd doctor"
           page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
       - alert: OutboxdDiscoveryFailing
         expr: max by (entry, kind) (outboxd_discovery_problem{kind!="skipped-names"}) > 0

@@ -70,15 +70,15 @@ fn status(answer: &str) -> String {
 async fn a_client_that_guesses_tokens_is_refused_for_a_while_even_with_the_right_one() {
     let served = Served::start().await;
     let bearer = |token: &str| format!("authorization: Bearer {token}\r\n");
-    let basic = format!("authorization: Basic {}\r\n", BASE64_STANDARD.encode("anyone:wrong"));
+    let basic = |n| format!("authorization: Basic {}\r\n", BASE64_STANDARD.encode(format!("anyone:other{n}")));
     for _ in 0..20 {
         assert_eq!(served.status("/", "").await, "401", "to be asked for the token is no guess");
     }
     assert_eq!(served.status("/", &bearer(TOKEN)).await, "200");
 
-    for _ in 0..5 {
-        assert_eq!(served.status("/", &bearer("wrong")).await, "401");
-        assert_eq!(served.status("/api/stats", &basic).await, "401");
+    for n in 0..5 {
+        assert_eq!(served.status("/", &bearer(&format!("wrong{n}"))).await, "401");
+        assert_eq!(served.status("/api/stats", &basic(n)).await, "401");
     }
 
     assert_eq!(served.status("/", &bearer("wrong")).await, "429");

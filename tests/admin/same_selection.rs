@@ -133,8 +133,9 @@ impl Outbox {
 
     async fn write(&mut self, rows: &[Row]) {
         let sql = "replace into outbox (id, topic, key, headers, payload, state, reason, last_error, available_at, expires_at, \
-                   created_at, dead_at, delivered_at) values (?1, ?2, ?3, json_object('tenant', ?3), ?4, ?5, ?6, \
-                   iif(?6 is null, null, 'order 7 failed'), ?7, ?8, ?9, iif(?5 = 'dead', ?9, null), iif(?5 = 'delivered', ?9, null))";
+                   created_at, dead_at, delivered_at, attempts) values (?1, ?2, ?3, json_object('tenant', ?3), ?4, ?5, ?6, \
+                   iif(?6 is null, null, 'order 7 failed'), ?7, ?8, ?9, iif(?5 = 'dead', ?9, null), iif(?5 = 'delivered', ?9, null), \
+                   ?5 = 'dead')";
         let at = |hours: i64| self.now_ms + hours * HOUR_MS;
         let mut transaction = self.connection.begin().await.unwrap();
         for row in rows {

@@ -237,7 +237,8 @@ fn long_work_shows_its_progress_on_a_terminal_and_nowhere_else() {
         "{redriving}"
     );
     assert!(deleting.contains("deleting: ") && deleting.contains("1200 dead messages deleted"), "{deleting}");
-    assert_eq!((piped.stdout.as_str(), piped.stderr.as_str()), ("0 dead messages deleted\n", ""));
+    assert_eq!(piped.stdout, "0 dead messages deleted\n");
+    assert!(piped.stderr.starts_with("outboxd: this changes table") && piped.stderr.lines().count() == 1);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Checking a plugin folder, settings per environment, and the stamp that keeps a copy of an outbox from delivering.
 
+mod guards;
+
 use outboxd_test_support::receiver::Receiver;
 use outboxd_test_support::sql::{execute, number};
 use outboxd_test_support::stage::{Finished, Stage};

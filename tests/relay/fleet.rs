@@ -227,6 +227,7 @@ fn an_idle_outbox_notices_delays_redrives_cancellations_and_another_relays_crash
         let discarded = fleet.on(database, &["publish", "verbs", "--delay", "1h", "--payload", &post]);
         fleet.on(database, &["messages", "discard", &discarded]);
         fleet.on(database, &["redrive", &discarded]);
+        fleet.on(database, &["messages", "retry-now", &discarded]);
         fleet.wait_for(&discarded);
     }
     let cancelled = fleet.on(&databases[0], &["publish", "verbs", "--delay", "1h", "--payload", &post]);

@@ -26,6 +26,7 @@ mod first_minutes;
 mod fleet;
 mod follow_ups;
 mod health;
+mod hosted;
 mod json;
 mod keys;
 mod layering;

@@ -66,7 +66,7 @@ async fn at_a_start_a_slow_plugin_holds_only_its_own_topics_and_its_replaced_ver
     site.put("orders", "", small("replaced"));
     site.started().await;
     site.put("orders", "rollout.canary = 0.01", large("new"));
-    site.put("crm", "subscribe = ['users']", large("crm"));
+    site.put("crm", "subscribe = ['users']\nretry.dead_letter_topic = 'failed'", large("crm"));
     let hold = site.create("hold");
 
     let relay = watching_with(site.options.clone());
@@ -78,6 +78,7 @@ async fn at_a_start_a_slow_plugin_holds_only_its_own_topics_and_its_replaced_ver
     assert_eq!(deliver(host, "orders").await, None);
     assert_eq!(entry(host, "orders").state, "loading");
     assert_eq!(host.not_live(), ["crm", "orders"]);
+    assert_eq!(host.handlers().dead_letter_topics("users"), ["failed"]);
     let fan_out = host.handlers().route("users").unwrap().handler;
     assert_eq!(fan_out.handle(&claim("{}"), Default::default()).await.follow_ups.len(), 2);
     fs::remove_file(hold).unwrap();

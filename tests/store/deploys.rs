@@ -1,12 +1,14 @@
 use std::time::Duration;
 
 use outboxd_core::KeyBacklog::{Empty, MayHaveKey, OtherKeys};
-use outboxd_core::Transition;
+use outboxd_core::{MessageId, Transition};
 
 use crate::backend::{TOPIC, TestStore, dead, draft, on_every_database, retry};
 use crate::keys::BLOCK;
 
 const MINUTE: Duration = Duration::from_secs(60);
+const EARLIER: MessageId = MessageId(uuid::Uuid::nil());
+const LATER: MessageId = MessageId(uuid::Uuid::max());
 
 on_every_database! {
     each_plugin_keeps_its_latest_proofs_and_nothing_else_reads_them
@@ -32,14 +34,16 @@ async fn each_plugin_keeps_its_latest_proofs_and_nothing_else_reads_them(store: 
 
 async fn a_key_has_a_backlog_until_its_last_message_has_ended(store: TestStore) {
     let deploys = store.admin.deploys().unwrap();
-    let backlogs =
-        async || [deploys.key_backlog(TOPIC, "a").await.unwrap(), deploys.key_backlog(TOPIC, "b").await.unwrap()];
+    let backlogs = async || {
+        [deploys.key_backlog(TOPIC, "a", LATER).await.unwrap(), deploys.key_backlog(TOPIC, "b", LATER).await.unwrap()]
+    };
     store.publish(vec![draft(TOPIC).key("a"), draft(TOPIC).key("a"), draft("other").key("b")]).await;
 
     for transition in [Transition::Delivered, dead()] {
         assert_eq!(backlogs().await, [MayHaveKey, OtherKeys]);
         let claims = store.claim_by_key(10, BLOCK).await;
         assert_eq!(backlogs().await, [MayHaveKey, OtherKeys]);
+        assert_eq!(deploys.key_backlog(TOPIC, "a", EARLIER).await.unwrap(), OtherKeys);
         store.settle_one(&claims[0], transition).await;
     }
 
@@ -51,7 +55,7 @@ async fn a_key_has_a_backlog_until_its_last_message_has_ended(store: TestStore) 
 async fn a_backlog_that_is_too_long_to_read_may_have_any_key(store: TestStore) {
     store.publish(vec![draft(TOPIC).key("a"); 1000]).await;
 
-    assert_eq!(store.admin.deploys().unwrap().key_backlog(TOPIC, "b").await.unwrap(), MayHaveKey);
+    assert_eq!(store.admin.deploys().unwrap().key_backlog(TOPIC, "b", LATER).await.unwrap(), MayHaveKey);
 }
 
 async fn untried_messages_are_the_recent_ones_that_no_plugin_has_seen(store: TestStore) {

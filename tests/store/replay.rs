@@ -11,6 +11,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 const COPIES: &str = "mail/order.created";
 
 on_every_store! {
+    a_redriven_message_keeps_its_delay_but_not_its_backoff
     a_discard_undoes_a_replay_that_has_had_no_attempt
     a_requeued_message_keeps_its_id_bytes_and_dedup_key_and_starts_over
     only_a_message_in_the_expected_state_is_requeued
@@ -166,4 +167,17 @@ async fn a_discard_undoes_a_replay_that_has_had_no_attempt(store: TestStore) {
     assert_eq!((&*restored.state, restored.attempts, restored.reason), ("delivered", 1, None));
     assert!(restored.delivered_at_ms.unwrap().abs_diff(delivered.delivered_at_ms.unwrap()) <= 1);
     assert_eq!(store.state_of(published[0]).await, State::Dead);
+}
+
+async fn a_redriven_message_keeps_its_delay_but_not_its_backoff(store: TestStore) {
+    let published = store.publish(vec![draft(TOPIC), draft(TOPIC).delay(MINUTE)]).await;
+    store.settle_one(&store.claim_one().await, retry(MINUTE)).await;
+    let both = outboxd_store::Selection::Ids(published.clone());
+    store.admin.discard(&both, 2).await.unwrap();
+
+    assert_eq!(store.admin.redrive(&both, 2, Duration::ZERO, Duration::ZERO).await.unwrap(), 2);
+
+    assert_eq!(ids(&store.claim(2).await), [published[0]]);
+    store.age(MINUTE).await;
+    assert!(ids(&store.claim(2).await).contains(&published[1]));
 }

@@ -55,14 +55,13 @@ async fn metrics(State(fleet): State<FleetAdmin>) -> String {
     crate::exposition::render(&fleet.metrics, &(fleet.plugins)())
 }
 
-async fn ready(State(fleet): State<FleetAdmin>) -> (StatusCode, &'static str) {
-    if fleet.outboxes.select(None).outboxes.iter().all(|outbox| outbox.error().is_some()) {
-        return (StatusCode::SERVICE_UNAVAILABLE, "not ready: no outbox works; see the relay's log\n");
-    }
-    if fleet.handlers.plugins() == 0 {
-        return (StatusCode::SERVICE_UNAVAILABLE, crate::NO_PLUGIN);
-    }
-    (StatusCode::OK, "ready\n")
+async fn ready(State(fleet): State<FleetAdmin>) -> (StatusCode, String) {
+    let none_works = fleet.outboxes.select(None).outboxes.iter().all(|outbox| outbox.error().is_some());
+    crate::readiness(
+        none_works.then(|| "no outbox works; see the relay's log".into()),
+        &*fleet.handlers,
+        &(fleet.plugins)(),
+    )
 }
 
 async fn dispatch(State(routes): State<Arc<Routes>>, mut request: Request) -> Response {
@@ -93,6 +92,7 @@ impl Routes {
             Some(outbox) if !is_list => {
                 let unavailable = |why: &String| StoreError::Unavailable(format!("outbox {}: {why}", outbox.name));
                 let admin = outbox.admin.as_ref().map_err(unavailable)?;
+                admin.check_may(request.method())?;
                 // An idle outbox is not counted, but an operator may have changed it through the CLI.
                 admin.recent.activity.note();
                 self.of_one.clone().with_state(admin.clone())

@@ -23,9 +23,10 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use axum::Router;
-use axum::extract::State;
-use axum::http::StatusCode;
-use axum::middleware::from_fn_with_state;
+use axum::extract::{Request, State};
+use axum::http::{Method, StatusCode};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
 use axum::routing::get;
 pub use error::Problem;
 pub use fleet::{FleetAdmin, Outbox, Outboxes};
@@ -44,8 +45,6 @@ pub use prefix::Prefix;
 use secrecy::SecretString;
 use serde::Serialize;
 pub use server::{Peer, serve};
-
-const NO_PLUGIN: &str = "not ready: no plugin is loaded, so nothing can be claimed\n";
 
 /// Version and outbox of this relay.
 #[derive(Clone, Debug, Serialize, utoipa::ToSchema)]
@@ -80,6 +79,14 @@ pub struct Admin {
 }
 
 impl Admin {
+    /// Refuses a change to another environment's outbox.
+    fn check_may(&self, method: &Method) -> Result<(), Problem> {
+        match self.recent.refusal.environment.borrow().clone() {
+            Some(why) if !method.is_safe() => Err(StoreError::Unavailable(why).into()),
+            _ => Ok(()),
+        }
+    }
+
     /// Loads a message's story, with the name of the plugin that handles its topic on this relay.
     async fn story(&self, id: MessageId) -> Result<Option<Story>, StoreError> {
         // The host itself makes the copies for subscribers, under a name that is no plugin's.
@@ -108,6 +115,7 @@ pub fn router(admin: Admin) -> Router {
     let guarded = Router::new()
         .merge(ui::router(admin.relay.clone()))
         .merge(api::router())
+        .layer(from_fn_with_state(admin.clone(), only_in_own_environment))
         .layer(from_fn_with_state(guard, guarded));
     Router::new()
         .route("/healthz", get(healthy))
@@ -121,19 +129,32 @@ async fn healthy() -> &'static str {
     "ok\n"
 }
 
-async fn ready(State(admin): State<Admin>) -> (StatusCode, &'static str) {
-    if !admin.snapshot.load().answers() {
-        return (StatusCode::SERVICE_UNAVAILABLE, "not ready: the database does not respond, or is read-only\n");
+async fn ready(State(admin): State<Admin>) -> (StatusCode, String) {
+    let unavailable =
+        (!admin.snapshot.load().answers()).then(|| "the database does not respond, or is read-only".into());
+    readiness(unavailable.or_else(|| admin.recent.why_stopped()), &*admin.handlers, &(admin.plugins)())
+}
+
+/// `problem` is that of the relay's outboxes.
+fn readiness(problem: Option<String>, handlers: &dyn Handlers, plugins: &[PluginInfo]) -> (StatusCode, String) {
+    // A plugin that is held back is loaded, but not live.
+    let has_none = handlers.plugins() == 0 || (!plugins.is_empty() && !plugins.iter().any(PluginInfo::is_live));
+    match problem.or_else(|| has_none.then(|| "no plugin is loaded, so nothing can be claimed".into())) {
+        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
+        None => (StatusCode::OK, "ready\n".into()),
     }
-    if admin.recent.writes.are_failing() {
-        return (StatusCode::SERVICE_UNAVAILABLE, "not ready: the relay cannot write to the database; see its log\n");
-    }
-    if admin.handlers.plugins() == 0 {
-        return (StatusCode::SERVICE_UNAVAILABLE, NO_PLUGIN);
-    }
-    (StatusCode::OK, "ready\n")
+}
+
+async fn only_in_own_environment(
+    State(admin): State<Admin>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    admin.check_may(request.method())?;
+    Ok(next.run(request).await)
 }
 
 async fn metrics(State(admin): State<Admin>) -> String {
+    metrics::gauge!("outboxd_delivery_stopped").set(u8::from(admin.recent.why_stopped().is_some()));
     exposition::render(&admin.metrics, &(admin.plugins)())
 }

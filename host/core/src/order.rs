@@ -54,7 +54,7 @@ impl Order {
     }
 }
 
-/// Whether an ordered topic has unfinished messages of one key. A dead letter that blocks its key is unfinished.
+/// Whether an ordered topic has earlier unfinished messages of a key. A dead letter that blocks its key is unfinished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyBacklog {
     /// It has none of any key.

@@ -58,6 +58,7 @@ impl Delivery {
                 entry.to_string()
             );
         }
+        config.secret_files.secrets.iter().for_each(|(name, secret)| crate::rotation::warn_of_spaces(name, secret));
         let databases = store.map(|store| store.seen_addresses.clone()).unwrap_or_default();
         databases.add(store.iter().flat_map(|store| store.addresses.iter().copied()));
         let options = plugin_options_beside(config, admin_address.into_iter().collect(), &databases);
@@ -65,6 +66,7 @@ impl Delivery {
         let brokers = options.sandbox.brokers.clone();
         brokers.connect();
         let plugins = PluginHost::start(options).map_err(WrongSettings::one)?;
+        plugins.holds().send_modify(|holds| holds.is_enabled = config.environment.is_some());
 
         let relay = relay_options(config);
         if relay.concurrency < config.relay.concurrency {

@@ -5,7 +5,9 @@ mod admin_server;
 mod compat;
 mod delivery;
 mod discovery;
+mod environment;
 mod fleet;
+mod known_plugins;
 mod loading;
 mod once;
 mod open;
@@ -33,6 +35,7 @@ use tracing::info;
 
 use self::admin_server::{AdminServer, Tokens};
 use self::delivery::Delivery;
+use self::environment::Guard;
 use self::fleet::Supervisor;
 use self::outbox::OpenOutbox;
 use self::reload::{LoadConfig, Reload};
@@ -103,11 +106,17 @@ impl Daemon {
         let admin = server.as_ref().map(|server| server.sources(&config, &delivery, tokens.clone()));
         let (outboxes, router, sources) = match store {
             Some(store) => {
-                let outbox = OpenOutbox::new(None, store, &delivery.plugins, delivery.handlers.clone(), &config);
+                let guard = Guard::new(store.admin.clone(), &config);
+                let outbox =
+                    OpenOutbox::new(None, store, guard, &delivery.plugins, delivery.handlers.clone(), &config).await;
                 outbox.maintain(&tasks, retention.clone(), Gauges::Own);
-                tasks.start(|end| Scheduler::default().run(outbox.store.admin.clone(), delivery.handlers.clone(), end));
+                let handlers = delivery.handlers.clone();
+                outbox.start_changing(&tasks, move |store, cadence| {
+                    Scheduler::default().run(store, handlers.clone(), cadence.end)
+                });
                 let settings = Arc::new((config.clone(), options.clone()));
-                let relay = outbox.relay(identity).woken_by(delivery.plugins.activations()).rechecking(move || {
+                let relay = outbox.relay(identity).woken_by(delivery.plugins.activations());
+                let relay = outbox.rechecking(relay, move || {
                     let settings = settings.clone();
                     async move { open::prepare(&settings.0, &settings.1).await }
                 });

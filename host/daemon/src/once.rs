@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::delivery::Delivery;
+use super::environment::Guard;
 use super::loading::{Loading, RequiredPlugins};
 use super::open::open;
 use super::outbox::OpenOutbox;
@@ -32,7 +33,8 @@ pub async fn deliver_once(
 ) -> anyhow::Result<Stopped> {
     let store = open(config, options).await?;
     let mut delivery = Delivery::prepare(config, Some(&store), None, required)?;
-    let outbox = OpenOutbox::new(None, store, &delivery.plugins, delivery.handlers.clone(), config);
+    let guard = Guard::new(store.admin.clone(), config);
+    let outbox = OpenOutbox::new(None, store, guard, &delivery.plugins, delivery.handlers.clone(), config).await;
     let (handlers, relay) = (delivery.handlers.clone(), outbox.relay(identity));
     let delivered = deliver_due(&outbox, &relay, &*handlers, &delivery.loading, |_| true, shutdown).await;
     delivery.finish_traces().await;
@@ -61,6 +63,9 @@ pub(super) async fn deliver_due(
         if stopped != Stopped::Drained {
             return Ok((stopped, Ok(())));
         }
+    }
+    if let Some(mut known) = outbox.known_plugins.clone() {
+        known.sync().await;
     }
     let schedules = Vec::from_iter(handlers.schedules().into_iter().filter(is_own));
     let scheduled = Scheduler::default().publish_due(admin, &schedules).await;

@@ -1,20 +1,24 @@
 //! Opens the outbox for a relay, and migrates it first if the configuration allows that.
 
-use outboxd_admin::operations::environment;
 use outboxd_base::outage::Outage;
-use outboxd_store::{Migrated, Store, StoreError, StoreOptions};
+use outboxd_store::{Migrated, Notify, Store, StoreError, StoreOptions};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use crate::environment::Guard;
 use outboxd_config::database_name::whole_name;
 use outboxd_config::{Config, MigrateMode};
 
 /// Opens the outbox for a relay. The table is created or updated first, unless `migrate` is "off".
 pub async fn open(config: &Config, options: &StoreOptions) -> Result<Store, StoreError> {
+    if config.environment.is_some() {
+        let before = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
+        Guard::new(before.admin, config).check_before_migrating().await?;
+    }
     prepare(config, options).await?;
     let store = Store::connect(options).await?;
-    environment::check(&*store.admin, config.environment.as_deref()).await?;
+    Guard::new(store.admin.clone(), config).check_at_start().await?;
     Ok(store)
 }
 

@@ -1,11 +1,12 @@
 //! What a relay runs for one open outbox: its delivery loop and its table maintenance.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::options::relay_options;
 use arc_swap::ArcSwap;
-use outboxd_admin::operations::environment;
 use outboxd_base::handler::Handlers;
+use outboxd_base::redact;
 use outboxd_config::Config;
 use outboxd_core::Jitter;
 use outboxd_plugin::{AttachedOutbox, PluginHost};
@@ -13,11 +14,17 @@ use outboxd_relay::delivery::{Relay, RelayOptions};
 use outboxd_relay::maintenance::purge::Retention;
 use outboxd_relay::maintenance::{Cadence, cancellations, purge, release_held, repaired_endpoints};
 use outboxd_relay::metrics::{self, Gauges, Metered, Recent, Snapshot};
-use outboxd_store::Store;
+use outboxd_store::{OutboxAdmin, Store, StoreError};
 use tokio_util::sync::CancellationToken;
+use tracing::warn;
 
+use super::environment::Guard;
+use super::known_plugins::KnownPlugins;
 use super::plugin_store::StoreForPlugins;
 use super::tasks::Tasks;
+
+/// How often a relay that claims nothing reads the stamp.
+const STAMP_EVERY: Duration = Duration::from_secs(5);
 
 pub struct OpenOutbox {
     pub store: Store,
@@ -25,45 +32,79 @@ pub struct OpenOutbox {
     pub snapshot: Arc<ArcSwap<Snapshot>>,
     handlers: Arc<dyn Handlers>,
     options: RelayOptions,
-    environment: Option<Arc<str>>,
+    /// `None` if the relay has no environment.
+    pub known_plugins: Option<KnownPlugins>,
+    guard: Guard,
     _attached: Arc<AttachedOutbox>,
 }
 
 impl OpenOutbox {
     /// `name` is `None` for a relay's only outbox.
-    pub fn new(
+    pub async fn new(
         name: Option<&str>,
         store: Store,
+        guard: Guard,
         plugins: &PluginHost,
         handlers: Arc<dyn Handlers>,
         config: &Config,
     ) -> Self {
-        let (options, environment) = (relay_options(config), config.environment.as_deref().map(Into::into));
         let recent = Arc::<Recent>::default();
         let for_plugins = StoreForPlugins { admin: store.admin.clone(), recent: recent.clone() };
         let _attached = plugins.attach(name.map(Into::into), Arc::new(for_plugins));
-        OpenOutbox { store, recent, snapshot: Arc::default(), handlers, options, environment, _attached }
+        let mut known_plugins = config
+            .environment
+            .clone()
+            .map(|environment| KnownPlugins::new(store.admin.clone(), environment, plugins.holds().clone()));
+        if let Some(known) = &mut known_plugins {
+            known.sync().await;
+        }
+        OpenOutbox {
+            store,
+            recent,
+            snapshot: Arc::default(),
+            handlers,
+            options: relay_options(config),
+            known_plugins,
+            guard,
+            _attached,
+        }
     }
 
     /// Builds the delivery loop. `label` can add labels to its metrics.
     pub fn relay(&self, label: impl FnOnce(Metered) -> Metered) -> Relay {
         let store = Arc::new(label(Metered::new(self.store.outbox.clone(), self.recent.clone())));
         let draw_jitter = Arc::new(|| Jitter::new(fastrand::f64()));
-        let (admin, own) = (self.store.admin.clone(), self.environment.clone());
-        Relay::new(store, self.handlers.clone(), draw_jitter, self.options.clone()).guarded_by(move || {
-            let (admin, own) = (admin.clone(), own.clone());
-            async move { environment::check(&*admin, own.as_deref()).await }
+        let guard = self.guard.clone();
+        let recent = self.recent.clone();
+        Relay::new(store, self.handlers.clone(), draw_jitter, self.options.clone())
+            .guarded_by(move || check_stamp(guard.clone(), recent.clone()))
+    }
+
+    /// Makes the relay wait for `prepare` after a part of the outbox was missing, and shows why it waits.
+    pub fn rechecking<F>(&self, relay: Relay, prepare: impl Fn() -> F + Send + Sync + 'static) -> Relay
+    where
+        F: Future<Output = Result<(), StoreError>> + Send + 'static,
+    {
+        let guard = self.guard.clone();
+        let refusal = self.recent.refusal.schema.clone();
+        relay.rechecking(move || {
+            let guard = guard.clone();
+            let refusal = refusal.clone();
+            let prepared = prepare();
+            async move {
+                guard.check_before_migrating().await?;
+                let prepared = prepared.await;
+                refusal
+                    .send_replace(prepared.as_ref().err().map(|error| redact::text(&error.to_string()).into_owned()));
+                prepared
+            }
         })
     }
 
-    /// Starts counting, purging and the other maintenance. If the store reports new work by itself, they run only after
-    /// activity.
+    /// Starts counting, purging and the other maintenance.
     pub fn maintain(&self, tasks: &Tasks, retention: Arc<ArcSwap<Retention>>, gauges: Gauges) {
         let OpenOutbox { store: Store { admin, outbox, .. }, recent, snapshot, handlers, options, .. } = self;
-        let cadence = |end: CancellationToken| match outbox.watches() {
-            true => recent.activity.cadence(end),
-            false => Cadence::from(end),
-        };
+        let cadence = self.cadence();
         tasks.start(|end| {
             let (recent, admin, snapshot, cadence) = (recent.clone(), admin.clone(), snapshot.clone(), cadence(end));
             async move { recent.tallying.share_until(&*admin, snapshot, cadence).await }
@@ -79,10 +120,68 @@ impl OpenOutbox {
                 cadence(end),
             )
         });
-        tasks.start(|end| release_held::unorder_until(admin.clone(), handlers.clone(), cadence(end)));
-        tasks.start(|end| repaired_endpoints::resume_until(admin.clone(), handlers.clone(), cadence(end)));
-        tasks.start(|end| purge::purge_until(admin.clone(), retention, cadence(end)));
-        tasks.start(|end| cancellations::complete_until(admin.clone(), options.poll_interval, cadence(end)));
-        tasks.start(|end| cancellations::purge_replace_keys_until(admin.clone(), cadence(end)));
+        tasks.start(|end| watch_stamp(self.guard.clone(), recent.clone(), cadence(end)));
+        let routes = handlers.clone();
+        self.start_changing(tasks, move |store, cadence| release_held::unorder_until(store, routes.clone(), cadence));
+        let routes = handlers.clone();
+        self.start_changing(tasks, move |store, cadence| {
+            repaired_endpoints::resume_until(store, routes.clone(), cadence)
+        });
+        self.start_changing(tasks, move |store, cadence| purge::purge_until(store, retention.clone(), cadence));
+        let poll_interval = options.poll_interval;
+        self.start_changing(tasks, move |store, cadence| cancellations::complete_until(store, poll_interval, cadence));
+        self.start_changing(tasks, cancellations::purge_replace_keys_until);
+        if let Some(known) = self.known_plugins.clone() {
+            self.start_changing(tasks, move |_, cadence| known.clone().sync_until(cadence.end));
+        }
+    }
+
+    /// Starts a task that changes the outbox. It is stopped while the outbox belongs to another environment.
+    pub fn start_changing<F>(&self, tasks: &Tasks, task: impl Fn(Arc<dyn OutboxAdmin>, Cadence) -> F + Send + 'static)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let mut refusal = self.recent.refusal.environment.subscribe();
+        let store = self.store.admin.clone();
+        let cadence = self.cadence();
+        tasks.start(|end| async move {
+            while end.run_until_cancelled(refusal.wait_for(Option::is_none)).await.is_some_and(|waited| waited.is_ok())
+            {
+                let stop = end.child_token();
+                let stop_when_refused = async {
+                    stop.run_until_cancelled(refusal.wait_for(Option::is_some)).await;
+                    stop.cancel();
+                };
+                tokio::join!(task(store.clone(), cadence(stop.clone())), stop_when_refused);
+            }
+        });
+    }
+
+    /// If the store reports new work by itself, a task runs only after activity.
+    fn cadence(&self) -> impl Fn(CancellationToken) -> Cadence + use<> {
+        let watches = self.store.outbox.watches();
+        let recent = self.recent.clone();
+        move |end| if watches { recent.activity.cadence(end) } else { Cadence::from(end) }
+    }
+}
+
+async fn check_stamp(guard: Guard, recent: Arc<Recent>) -> Result<(), StoreError> {
+    let refusal = guard.refusal().await?;
+    let why = refusal.as_ref().map(ToString::to_string);
+    if *recent.refusal.environment.borrow() != why {
+        why.iter().for_each(|why| warn!("delivery stops: {why}"));
+        recent.refusal.environment.send_replace(why);
+    }
+    refusal.map_or(Ok(()), Err)
+}
+
+async fn watch_stamp(guard: Guard, recent: Arc<Recent>, mut cadence: Cadence) {
+    loop {
+        let is_own = recent.refusal.environment.borrow().is_none();
+        if !cadence.next(STAMP_EVERY, is_own).await {
+            return;
+        }
+        // The delivery loop reports an outage.
+        check_stamp(guard.clone(), recent.clone()).await.ok();
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use outboxd_admin::operations::surplus;
-use outboxd_core::KeyBacklog;
+use outboxd_core::{KeyBacklog, MessageId};
 use outboxd_plugin::PluginStore;
 use outboxd_relay::metrics::Recent;
 use outboxd_store::{OutboxAdmin, StoreError};
@@ -25,8 +25,8 @@ impl PluginStore for StoreForPlugins {
         self.admin.deploys().map_err(line)?.add_proof(plugin, id).await.map_err(line)
     }
 
-    async fn key_backlog(&self, topic: &str, key: &str) -> Result<KeyBacklog, String> {
-        self.admin.deploys().map_err(line)?.key_backlog(topic, key).await.map_err(line)
+    async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, String> {
+        self.admin.deploys().map_err(line)?.key_backlog(topic, key, before).await.map_err(line)
     }
 
     async fn discard_untried(

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use outboxd_base::input::{self, SETTINGS_BYTES_MAX};
 use outboxd_base::redact;
 use outboxd_egress::{Credentials, SecretValue};
 use outboxd_plugin::Secrets;
@@ -21,6 +22,7 @@ pub const INTERVAL: Duration = Duration::from_secs(1);
 pub fn rotate(files: &mut SecretFiles, secrets: &Secrets, credentials: &Credentials, tokens: &Tokens) {
     for (name, secret) in &mut files.secrets {
         if has_changed(secret) {
+            warn_of_spaces(name, secret);
             secrets.set(name, &secret.value);
             info!("secret {name:?} was reloaded from its file");
         }
@@ -33,6 +35,12 @@ pub fn rotate(files: &mut SecretFiles, secrets: &Secrets, credentials: &Credenti
     for (key, file, current, other) in admin_tokens {
         // A token that the relay runs without is not added here.
         let Some(token) = file.as_mut().filter(|_| current.load().is_some()) else { continue };
+        if was_withdrawn(token) {
+            // Any content is a change from this. Without a token, the address would be open to everyone.
+            token.value = "".into();
+            current.store(Some(Arc::new(uuid::Uuid::new_v4().to_string().into())));
+            warn!("{key} is revoked, because its file is missing or empty");
+        }
         if !has_changed(token) {
             continue;
         }
@@ -42,6 +50,27 @@ pub fn rotate(files: &mut SecretFiles, secrets: &Secrets, credentials: &Credenti
             current.store(Some(Arc::new(token.value.clone())));
             info!("{key} was reloaded from its file");
         }
+    }
+}
+
+/// The value stays as it is, since a receiver may have the same key.
+pub fn warn_of_spaces(name: &str, secret: &SecretValue) {
+    if secret.expose().trim() != secret.expose() {
+        warn!(
+            "secret {name:?} starts or ends with white space, which is part of its value; if that is a mistake, remove it from the file"
+        );
+    }
+}
+
+/// Looks twice, since a rotation may delete the file before it writes the new one.
+fn was_withdrawn(token: &SecretValue) -> bool {
+    let Some(file) = token.file.as_ref().filter(|_| !token.expose().is_empty()) else { return false };
+    let is_blank =
+        || file.is_file() && input::text_file(file, SETTINGS_BYTES_MAX).is_ok_and(|text| text.trim().is_empty());
+    let is_gone = || file.try_exists().is_ok_and(|exists| !exists) || is_blank();
+    is_gone() && {
+        std::thread::sleep(2 * INTERVAL);
+        is_gone()
     }
 }
 

@@ -11,12 +11,46 @@ pub const NAME_CHARS_MAX: usize = 100;
 
 /// Fails unless a relay of `environment` may deliver from the outbox.
 pub async fn check(store: &dyn OutboxAdmin, environment: Option<&str>) -> Result<(), StoreError> {
-    let Some(stamp) = foreign_stamp(store, environment).await? else { return Ok(()) };
+    foreign_stamp(store, environment).await?.map_or(Ok(()), |stamp| Err(refusal(&stamp, environment)))
+}
+
+/// Whose an outbox is, as a configuration sees it.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Owner {
+    Nobody,
+    Us,
+    Other(String),
+}
+
+impl Owner {
+    pub async fn read(store: &dyn OutboxAdmin, environment: Option<&str>) -> Result<Owner, StoreError> {
+        let stamps = store.environments().await?;
+        Ok(match stamps.iter().find(|stamp| Some(stamp.as_str()) != environment) {
+            Some(stamp) => Owner::Other(stamp.clone()),
+            None if stamps.is_empty() => Owner::Nobody,
+            None => Owner::Us,
+        })
+    }
+
+    /// Returns the owner of a tenant without a stamp. If its siblings disagree, it has none.
+    pub fn inherited<'a>(mut siblings: impl Iterator<Item = &'a Owner> + Clone) -> Owner {
+        let other = siblings.clone().find(|owner| matches!(owner, Owner::Other(_)));
+        match (siblings.find(|owner| **owner == Owner::Us), other) {
+            (Some(owner), None) | (None, Some(owner)) => owner.clone(),
+            _ => Owner::Nobody,
+        }
+    }
+}
+
+/// The error for an outbox of another environment.
+#[doc(hidden)]
+pub fn refusal(stamp: &str, environment: Option<&str>) -> StoreError {
     let own = environment.map_or("no environment".into(), |name| format!("the environment {name:?}"));
-    Err(StoreError::Broken(format!(
-        "the outbox belongs to the environment {stamp:?}, but this relay has {own}; set environment = {stamp:?}, or if the database \
+    StoreError::Broken(format!(
+        "the outbox belongs to the environment {stamp:?}, but this configuration has {own}; set environment = {stamp:?}, or if the database \
          is a copy, set another one and run \"outboxd environment adopt --discard-waiting --disable-endpoints\""
-    )))
+    ))
 }
 
 /// Returns the outbox's stamp, if it has one that is not `environment`.

@@ -58,6 +58,8 @@ pub use reload::{
 };
 pub use runtime::script::EngineState;
 pub use runtime::{POOLED_CALLS_MAX, Pooling, SandboxOptions};
+#[doc(hidden)]
+pub use serving::Holds;
 pub use test_cases::{Golden, read_goldens};
 
 /// The engine that runs the guests.

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::KeyBacklog;
+use outboxd_core::{KeyBacklog, MessageId};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
@@ -24,7 +24,7 @@ pub trait PluginStore: Send + Sync {
 
     async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), String>;
 
-    async fn key_backlog(&self, topic: &str, key: &str) -> Result<KeyBacklog, String>;
+    async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, String>;
 
     /// Discards the messages that were added to some topics `since` then, and have had no attempt.
     async fn discard_untried(

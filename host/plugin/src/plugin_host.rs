@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use outboxd_base::handler::Handlers;
 use outboxd_core::RetryPolicy;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
@@ -17,7 +17,7 @@ use super::outboxes::{AttachedOutbox, PluginStore};
 use super::plugin_info::PluginInfo;
 use super::reload::{Loader, ManifestRules, MissingInsert, Problem, Read, Trust, Validator, Watch};
 use super::runtime::{Sandbox, SandboxOptions};
-use super::serving::Registry;
+use super::serving::{Holds, Registry};
 
 /// The settings of a [`PluginHost`].
 #[derive(Clone)]
@@ -145,6 +145,11 @@ impl PluginHost {
         self.registry.outboxes.attach(name, store)
     }
 
+    #[doc(hidden)]
+    pub fn holds(&self) -> &watch::Sender<Holds> {
+        &self.registry.holds
+    }
+
     /// Reloads plugins as the folder changes, until `shutdown` is cancelled.
     pub async fn watch(&self, shutdown: CancellationToken) {
         self.loader.watch(self.watch, shutdown).await;
@@ -172,6 +177,12 @@ impl PluginHost {
             problems.entry(file).or_insert(problem);
         }
         let mut list: Vec<PluginInfo> = set.plugins.iter().map(|plugin| PluginInfo::of(plugin)).collect();
+        for (name, error) in self.holds().borrow().errors() {
+            if let Some(info) = list.iter_mut().find(|info| info.name == name) {
+                *info =
+                    PluginInfo::rejected(name, Problem { file: info.file.clone(), digest: info.digest.clone(), error });
+            }
+        }
         for (file, problem) in problems {
             let name = outboxd_files::plugin_name(&file).unwrap_or(&file).to_string();
             match list.iter_mut().find(|info| info.name == name) {

@@ -1,6 +1,5 @@
 //! `outboxd redrive`, `messages retry-now` and `messages discard`: select the messages, confirm, and change them.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::bail;
@@ -13,10 +12,11 @@ use outboxd_admin::operations::selected::Caveats;
 use outboxd_base::times::now_ms;
 use outboxd_store::OutboxAdmin;
 
+use super::change::{self, Effect};
 use super::filters::Filters;
 use super::options::Global;
 use super::progress::Progress;
-use super::{outbox, output, topics, user};
+use super::{output, topics, user};
 use crate::config::WrongSettings;
 
 /// In an interactive shell, a filter that selects more messages than this needs confirmation.
@@ -85,23 +85,14 @@ async fn run(
         plan
     };
     let plan = paced(Plan::of_terms(action, &terms, now_ms()).map_err(WrongSettings::one)?);
+    let effect = Effect::destructive_unless(choice.dry_run);
     if choice.ids.is_empty() {
-        return outbox::change(global, async |store: &dyn OutboxAdmin| carry_out(store, &plan, &choice).await).await;
+        return change::each(global, effect, async |store: &dyn OutboxAdmin| carry_out(store, &plan, &choice).await)
+            .await;
     }
-    let (mut outboxes, mut named) = (outbox::all(global).await?, BTreeMap::new());
-    for part in &choice.ids {
-        let (found, id) = outbox::locate(&mut outboxes, part).await?;
-        named.entry(found.name).or_insert_with(|| (found.handle, Vec::new())).1.push(id);
-    }
-    let mut result = Ok(());
-    for (name, (store, ids)) in named {
-        if !name.is_empty() {
-            output::line(format!("{name}:"));
-        }
-        let done = carry_out(&*store.admin, &paced(Plan::of_ids(action, ids)), &choice).await;
-        result = result.and(done);
-    }
-    result
+    let by_ids =
+        async |store: &dyn OutboxAdmin, ids| carry_out(store, &paced(Plan::of_ids(action, ids)), &choice).await;
+    change::by_ids(global, effect, &choice.ids, by_ids).await
 }
 
 async fn carry_out(store: &dyn OutboxAdmin, plan: &Plan, choice: &Choice) -> anyhow::Result<()> {

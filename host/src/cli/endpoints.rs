@@ -12,8 +12,8 @@ use outboxd_base::input;
 use outboxd_store::{Endpoint, OutboxAdmin};
 use serde_json::json;
 
+use super::change::{self, Effect};
 use super::options::Global;
-use super::outbox::connect;
 use super::replay::{error, spread};
 use super::show_endpoints::{self, ListArgs, ShowArgs};
 use super::{output, user};
@@ -163,7 +163,14 @@ impl Secret {
 }
 
 pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Result<()> {
-    let (admin, person) = (connect(global).await?.admin, user::person());
+    let effect = match command {
+        EndpointsCommand::List(_) | EndpointsCommand::Show(_) => Effect::None,
+        EndpointsCommand::Delete { .. } | EndpointsCommand::Disable { .. } | EndpointsCommand::Rotate { .. } => {
+            Effect::Destructive
+        }
+        _ => Effect::Reversible,
+    };
+    let (admin, person) = (change::one(global, effect).await?.admin, user::person());
     let store = &*admin;
     let report = |endpoint: &Endpoint, text: &str| output::line(format!("endpoint {:?} {text}", endpoint.id));
     match command {

@@ -8,10 +8,11 @@ use outboxd_admin::operations::format::counted;
 use outboxd_store::{OutboxAdmin, Search, Verdict};
 
 use super::args::PurgeArgs;
+use super::change::{self, Effect};
 use super::doctor::manifests::Folder;
 use super::options::{Global, name_and_value};
 use super::progress::Progress;
-use super::{outbox, output, settings, user};
+use super::{output, settings, user};
 use crate::config::WrongSettings;
 
 const HEADING: &str = "Filters (a message must match all; its copies match too)";
@@ -73,7 +74,10 @@ pub async fn run(global: &Global, args: &PurgeArgs, search: Search) -> anyhow::R
         }
         erasure.tenant = Some((tenant.clone(), plugins));
     }
-    outbox::change(global, async |store: &dyn OutboxAdmin| erase_in(store, &erasure, args).await).await
+    change::each(global, Effect::destructive_unless(args.dry_run), async |store: &dyn OutboxAdmin| {
+        erase_in(store, &erasure, args).await
+    })
+    .await
 }
 
 async fn erase_in(store: &dyn OutboxAdmin, erasure: &Erasure, args: &PurgeArgs) -> anyhow::Result<()> {

@@ -5,8 +5,9 @@ use outboxd_admin::operations::actor::Switch;
 use outboxd_store::{Changed, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary};
 
 use super::args::{KeysArgs, KeysCommand};
+use super::change::{self, Effect};
 use super::options::Global;
-use super::outbox::{self, connect};
+use super::outbox;
 use super::settings::parsed;
 use super::{output, user};
 
@@ -47,7 +48,7 @@ async fn switch<'a>(
     done: &str,
     not: &str,
 ) -> anyhow::Result<()> {
-    let (store, mut left) = (connect(global).await?.admin, Vec::new());
+    let (store, mut left) = (change::one(global, Effect::Reversible).await?.admin, Vec::new());
     for key in keys {
         match user::person().switches(&*store, topic, how(key)).await? {
             Changed::Yes => output::line(format!("key {key:?} of topic {topic:?} {done}")),

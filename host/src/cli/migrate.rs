@@ -3,8 +3,10 @@
 use anyhow::Context as _;
 use clap::Args;
 use outboxd_admin::operations::across::Unavailable;
-use outboxd_store::{Printed, StoreError, citus};
+use outboxd_admin::operations::environment::Owner;
+use outboxd_store::{Printed, Store, StoreError, citus};
 
+use super::change::Guard;
 use super::options::Global;
 use super::{outbox, output, settings};
 use crate::config::database_name::without_password;
@@ -31,9 +33,11 @@ pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
     if args.print {
         return print(global, if args.no_transaction { Printed::Statements } else { Printed::Transaction }).await;
     }
-    let (mut config, args) = (settings::load_plain(global)?, &args);
+    let guard = &Guard::new(global)?;
+    let mut config = guard.config.clone();
+    let args = &args;
     if config.outboxes.is_empty() {
-        return migrate_one(&config, &config.single_outbox(), args).await;
+        return migrate_one(guard, &config.single_outbox(), args).await;
     }
     let mut failed = Vec::new();
     for source in &config.outboxes {
@@ -59,7 +63,7 @@ pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
     let config = &config;
     let mut outboxes = outbox::responding(config, outbox::list(config).await?).await;
     let work = |outbox: OutboxConfig| async move {
-        migrate_one(config, &outbox, args).await.map_err(|error| StoreError::Broken(format!("{error:#}")))
+        migrate_one(guard, &outbox, args).await.map_err(|error| StoreError::Broken(format!("{error:#}")))
     };
     // Each error is in `unavailable` too.
     let _ = outboxes.each(work, |_, ()| {}).await;
@@ -97,7 +101,9 @@ async fn migrate_cluster(config: &Config, cluster: &Cluster) -> anyhow::Result<(
     Ok(())
 }
 
-async fn migrate_one(config: &Config, outbox: &OutboxConfig, args: &MigrateArgs) -> anyhow::Result<()> {
+async fn migrate_one(guard: &Guard<'_>, outbox: &OutboxConfig, args: &MigrateArgs) -> anyhow::Result<()> {
+    guard.check_if_it_exists(outbox).await?;
+    let config = &guard.config;
     let options = outbox_options(config, outbox)?;
     let name = if config.outboxes.is_empty() { String::new() } else { format!("{}: ", outbox.name) };
     let line = |text: &str| output::line(format!("{name}{text}"));
@@ -121,6 +127,11 @@ async fn migrate_one(config: &Config, outbox: &OutboxConfig, args: &MigrateArgs)
     if migrated.from != 0 {
         procedures.installed.iter().for_each(|name| line(&format!("procedure {name} was installed")));
     }
+    if migrated.from == 0
+        && let Some(stamp) = inherit_stamp(guard, outbox).await?
+    {
+        line(&format!("it belongs to the environment {stamp:?}, like its siblings"));
+    }
     if args.index_keys {
         outboxd_store::index_keys(&options).await.context("cannot build the index")?;
         line("delivered messages are indexed by key");
@@ -139,4 +150,15 @@ async fn migrate_one(config: &Config, outbox: &OutboxConfig, args: &MigrateArgs)
         output::line(pending.statements.trim_end());
     }
     Ok(())
+}
+
+/// Stamps a new tenant like its siblings, and returns that stamp.
+async fn inherit_stamp(guard: &Guard<'_>, outbox: &OutboxConfig) -> anyhow::Result<Option<String>> {
+    let stamp = match guard.inherited(outbox).await? {
+        Owner::Nobody => return Ok(None),
+        Owner::Us => guard.config.environment.clone(),
+        Owner::Other(stamp) => Some(stamp),
+    };
+    Store::connect(&outbox::options(&guard.config, outbox)?).await?.admin.stamp(stamp.as_deref()).await?;
+    Ok(stamp)
 }

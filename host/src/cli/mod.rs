@@ -3,6 +3,7 @@
 mod act;
 mod args;
 mod audit_log;
+mod change;
 mod demo;
 mod doctor;
 mod endpoints;

@@ -26,7 +26,7 @@ const NAMED_MAX: usize = 10;
 
 /// The selected outbox, if the settings can mean only one. A discovered one is completed without its query, so that it can
 /// be inspected after its removal or while the query fails.
-fn only(config: &Config) -> anyhow::Result<Option<OutboxConfig>> {
+pub fn only(config: &Config) -> anyhow::Result<Option<OutboxConfig>> {
     Ok(match &config.outboxes[..] {
         [] => Some(config.single_outbox()),
         [OutboxSource::Fixed(outbox)] => Some((**outbox).clone()),
@@ -37,7 +37,7 @@ fn only(config: &Config) -> anyhow::Result<Option<OutboxConfig>> {
     })
 }
 
-fn ambiguous(config: &Config, or_else: &str) -> anyhow::Error {
+pub fn ambiguous(config: &Config, or_else: &str) -> anyhow::Error {
     let name = |source: &OutboxSource| match source {
         OutboxSource::Fixed(outbox) => outbox.name.clone(),
         OutboxSource::Discovered(_) => format!("{}/NAME", source.name()),
@@ -77,6 +77,10 @@ pub async fn one(global: &Global) -> anyhow::Result<(Config, OutboxConfig)> {
 /// Opens the outbox for a single command, which gets an error at once if the database is unavailable.
 pub async fn connect(global: &Global) -> anyhow::Result<Store> {
     let (config, outbox) = one(global).await?;
+    connect_to(global, &config, &outbox).await
+}
+
+pub async fn connect_to(global: &Global, config: &Config, outbox: &OutboxConfig) -> anyhow::Result<Store> {
     let is_here = |file: &str| Path::new(file).exists();
     // A new, empty outbox would be a misleading answer to somebody who stands in the wrong folder.
     if global.config.is_none()
@@ -89,10 +93,10 @@ pub async fn connect(global: &Global) -> anyhow::Result<Store> {
              OUTBOXD_CONFIG, or create an outbox here with \"outboxd migrate\"",
         ));
     }
-    Ok(Store::connect(&options(&config, &outbox)?).await?)
+    Ok(Store::connect(&options(config, outbox)?).await?)
 }
 
-fn options(config: &Config, outbox: &OutboxConfig) -> anyhow::Result<StoreOptions> {
+pub fn options(config: &Config, outbox: &OutboxConfig) -> anyhow::Result<StoreOptions> {
     Ok(StoreOptions {
         notify: Notify::PollOnly,
         statement_timeout: STATEMENT_TIMEOUT,
@@ -227,25 +231,6 @@ pub async fn locate(across: &mut Across<Store>, id: &IdPart) -> anyhow::Result<(
         ([], None) => Err(anyhow!("no outbox has a message {id}")),
         ([], Some(missing)) => Err(anyhow!("message {id} was not found, but {missing}")),
     }
-}
-
-/// Runs a command that changes an outbox. It changes several, one after the other, only if `--outbox` asks for that.
-pub async fn change(global: &Global, work: impl AsyncFn(&dyn OutboxAdmin) -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let config = load_plain(global)?;
-    if only(&config)?.is_some() {
-        return work(&*connect(global).await?.admin).await;
-    }
-    if global.outbox.is_none() {
-        return Err(ambiguous(&config, ", or change all with --outbox '*'"));
-    }
-    let Across { targets, mut unavailable, .. } = open(&config, list(&config).await?).await;
-    for Target { name, handle, .. } in targets {
-        output::line(format!("{name}:"));
-        if let Err(error) = work(&*handle.admin).await {
-            unavailable.push(Unavailable { outbox: name, error: format!("{error:#}") });
-        }
-    }
-    fail_for(&unavailable)
 }
 
 /// Fails if a change did not succeed in every outbox.

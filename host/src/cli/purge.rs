@@ -10,9 +10,10 @@ use outboxd_core::State;
 use outboxd_store::{Finished, OutboxAdmin, Search};
 
 use super::args::PurgeArgs;
+use super::change::{self, Effect};
 use super::options::Global;
 use super::progress::Progress;
-use super::{outbox, output, user};
+use super::{output, user};
 use crate::config::WrongSettings;
 
 /// Most rows that one statement deletes.
@@ -50,7 +51,7 @@ pub async fn purge(global: &Global, args: PurgeArgs) -> anyhow::Result<()> {
         output::line(format!("{total} {noun}{} deleted", if total == 1 { "" } else { "s" }));
         Ok(())
     };
-    outbox::change(global, purge_one).await
+    change::each(global, Effect::destructive_unless(args.dry_run), purge_one).await
 }
 
 /// Returns the times that are more than `age` ago. Milliseconds since the epoch.

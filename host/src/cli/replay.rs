@@ -1,6 +1,5 @@
 //! `outboxd replay`: select delivered messages, confirm, and send them again.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -17,11 +16,12 @@ use outboxd_core::MessageId;
 use outboxd_store::OutboxAdmin;
 
 use super::act::UNASKED_MAX;
+use super::change::{self, Effect};
 use super::doctor::manifests::Folder;
 use super::filters::Filters;
 use super::options::Global;
 use super::progress::Progress;
-use super::{outbox, output, settings, topics, user};
+use super::{output, settings, topics, user};
 use crate::config::{Config, Overrides, Purpose, WrongSettings};
 
 #[derive(Debug, Args)]
@@ -68,24 +68,12 @@ pub async fn replay(global: &Global, args: ReplayArgs) -> anyhow::Result<()> {
     }
     let overrides = Overrides { plugins: args.plugins.clone(), ..Overrides::default() };
     let config = settings::load(global, overrides, Purpose::Outbox)?;
+    let effect = Effect::destructive_unless(args.dry_run);
+    let replay = async |store: &dyn OutboxAdmin, ids| replay_in(store, &config, &args, ids).await;
     if args.ids.is_empty() {
-        return outbox::change(global, async |store: &dyn OutboxAdmin| replay_in(store, &config, &args, vec![]).await)
-            .await;
+        return change::each(global, effect, async |store: &dyn OutboxAdmin| replay(store, vec![]).await).await;
     }
-    let (mut outboxes, mut named) = (outbox::all(global).await?, BTreeMap::new());
-    for part in &args.ids {
-        let (found, id) = outbox::locate(&mut outboxes, part).await?;
-        named.entry(found.name).or_insert_with(|| (found.handle, Vec::new())).1.push(id);
-    }
-    let mut result = Ok(());
-    for (name, (store, ids)) in named {
-        if !name.is_empty() {
-            output::line(format!("{name}:"));
-        }
-        let done = replay_in(&*store.admin, &config, &args, ids).await;
-        result = result.and(done);
-    }
-    result
+    change::by_ids(global, effect, &args.ids, replay).await
 }
 
 async fn replay_in(

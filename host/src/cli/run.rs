@@ -9,17 +9,18 @@ use outboxd_relay::metrics;
 use tracing::warn;
 
 use super::args::RunArgs;
+use super::change::Guard;
 use super::options::Global;
-use super::{output, settings};
+use super::{outbox, output, settings};
 use crate::config::print::configuration;
 use crate::config::{Overrides, Purpose};
 use crate::daemon::{Daemon, RequiredPlugins, deliver_all_once, deliver_once, store_options};
 use crate::process::shutdown;
 
 pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
-    let (global, overrides) =
-        (global.clone(), Overrides { plugins: args.plugins, admin: args.admin, ..Overrides::default() });
-    let load = Box::new(move || settings::load(&global, overrides.clone(), Purpose::Plugins));
+    let overrides = Overrides { plugins: args.plugins, admin: args.admin, ..Overrides::default() };
+    let flags = global.clone();
+    let load = Box::new(move || settings::load(&flags, overrides.clone(), Purpose::Plugins));
     let config = load()?;
     let options = store_options(&config)?;
     if args.check {
@@ -27,6 +28,11 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     allow_many_files();
+    config.environment.as_deref().into_iter().for_each(outboxd_store::name_connections);
+    // A relay for one tenant never opens the siblings whose stamp that tenant may inherit.
+    if let Some(tenant) = outbox::only(&config)?.filter(|outbox| outbox.discovered_as.is_some()) {
+        Guard::new(global)?.check_siblings(&tenant).await?;
+    }
     let shutdown = shutdown::on_signal()?;
     let required = if args.require_plugins { RequiredPlugins::All } else { RequiredPlugins::None };
     if args.once {

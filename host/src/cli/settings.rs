@@ -1,11 +1,12 @@
 //! Reads the configuration from flags, the environment and the file.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Once;
 
 use outboxd_base::input::{self, SETTINGS_BYTES_MAX};
 use outboxd_base::redact;
+use outboxd_base::toml_reader::plain_table;
 use secrecy::ExposeSecret;
 use tracing::warn;
 
@@ -37,11 +38,28 @@ pub fn load_for_plugins(global: &Global) -> anyhow::Result<Config> {
     Ok(Config { secrets: config.secrets.for_checks(), ..config })
 }
 
+/// Returns the URL that the file names, even if a flag or a variable takes precedence.
+pub fn database_in_file(global: &Global) -> Option<String> {
+    let database = plain_table(&input::text_file(path(global), SETTINGS_BYTES_MAX).ok()?)?.remove("database")?;
+    match (database.get("env"), database.get("file")) {
+        (Some(variable), _) => std::env::var(variable.as_str()?).ok(),
+        // A pipe can be read only once.
+        (_, Some(file)) => {
+            input::text_file(file.as_str().filter(|file| Path::new(file).is_file())?, SETTINGS_BYTES_MAX).ok()
+        }
+        _ => database.as_str().map(Into::into),
+    }
+}
+
+fn path(global: &Global) -> PathBuf {
+    global.config.clone().unwrap_or_else(|| PathBuf::from("outboxd.toml"))
+}
+
 fn read(global: &Global, mut overrides: Overrides, purpose: Purpose) -> anyhow::Result<(Config, PathBuf)> {
     overrides.database = global.database.clone();
     overrides.table = global.table.clone();
     overrides.outbox = global.outbox.clone();
-    let path = global.config.clone().unwrap_or_else(|| PathBuf::from("outboxd.toml"));
+    let path = path(global);
     let text = match input::text_file(&path, SETTINGS_BYTES_MAX) {
         Ok(text) => Some(text),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound && global.config.is_none() => None,

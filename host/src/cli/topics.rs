@@ -6,6 +6,7 @@ use outboxd_admin::operations::filter::check_pausable;
 use outboxd_base::toml_reader::nearest;
 use outboxd_store::{Changed, OutboxAdmin, TopicStats};
 
+use super::change::{self, Effect};
 use super::options::Global;
 use super::{outbox, output, user};
 use crate::config::WrongSettings;
@@ -14,7 +15,7 @@ pub async fn pause(global: &Global, topics: &[String]) -> anyhow::Result<()> {
     for topic in topics {
         check_pausable(topic).map_err(|why| WrongSettings::one(format!("nothing is paused: {why}")))?;
     }
-    outbox::change(global, async |admin: &dyn OutboxAdmin| pause_in(admin, topics).await).await?;
+    change::each(global, Effect::Reversible, async |admin: &dyn OutboxAdmin| pause_in(admin, topics).await).await?;
     for entry in outbox::discovering_entries(global)? {
         output::note(&format!(
             "outboxes that {entry:?} discovers later are not paused; to stop a topic in those too, rename its plugin's files to _NAME.*"
@@ -70,7 +71,7 @@ fn unknown_topic(topic: &str, topics: &[TopicStats]) -> Option<String> {
 }
 
 pub async fn resume(global: &Global, topics: &[String]) -> anyhow::Result<()> {
-    outbox::change(global, async |admin: &dyn OutboxAdmin| resume_in(admin, topics).await).await
+    change::each(global, Effect::Reversible, async |admin: &dyn OutboxAdmin| resume_in(admin, topics).await).await
 }
 
 async fn resume_in(admin: &dyn OutboxAdmin, topics: &[String]) -> anyhow::Result<()> {

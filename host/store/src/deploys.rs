@@ -16,8 +16,14 @@ pub trait OutboxDeploys: Send + Sync {
     /// Records that a version has delivered, and forgets all but the plugin's latest few.
     async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), StoreError>;
 
-    /// Looks for a key's unfinished messages in an ordered topic. It reads a bounded number of rows.
-    async fn key_backlog(&self, topic: &str, key: &str) -> Result<KeyBacklog, StoreError>;
+    /// Returns the plugins that have run in `environment`, or `None` if nothing was ever recorded for any environment.
+    async fn loaded_plugins(&self, environment: &str) -> Result<Option<Vec<String>>, StoreError>;
+
+    /// Records that a plugin has run in `environment`. Without one, it only notes that the record has begun.
+    async fn add_loaded_plugin(&self, environment: &str, plugin: Option<&str>) -> Result<(), StoreError>;
+
+    /// Looks for a key's unfinished messages in an ordered topic, among those that were made `before` another.
+    async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, StoreError>;
 
     /// Returns at most `limit` waiting messages that became due `within` this time and have had no attempt, oldest first.
     async fn untried(&self, topic: &str, within: Duration, limit: u32) -> Result<Vec<MessageId>, StoreError>;

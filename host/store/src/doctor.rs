@@ -78,6 +78,14 @@ pub async fn examine(options: &StoreOptions, snapshot_max: Duration) -> Result<V
     Ok(findings)
 }
 
+pub(crate) fn full_disk() -> Finding {
+    Finding::fail(
+        "disk",
+        "the database's disk is full, so publishing and delivery fail",
+        "free some space, or enlarge the disk",
+    )
+}
+
 /// Reports whether the features of schema 6 are enabled, and the privileges that they need. Neither is a problem for
 /// somebody who does not use them.
 fn features(schema: Schema, kind: DatabaseKind, table: &TableName) -> Finding {

@@ -76,6 +76,8 @@ pub use options::{Notify, OnDelivered, PasswordSource, Pooler, SqliteSynchronous
 pub use outbox::{Claimed, Due, DueTopic, OutboxStore, Wake};
 pub use outboxd_core::TableName;
 pub use postgres::citus;
+#[doc(hidden)]
+pub use postgres::relays::{foreign_relay, name_connections};
 pub use retries::{ClaimTerms, Note, Notes, OutboxRetries, SleeperPage};
 pub use schedules::{OutboxSchedules, StoredSchedule, StoredSchedules, Tick};
 pub use schema::{Migrated, Schema};

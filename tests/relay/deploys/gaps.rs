@@ -65,6 +65,28 @@ fn a_renamed_subscriber_gets_each_event_once_and_in_order_and_a_dead_letter_bloc
     assert_eq!(blocked, [101, 101, 102, 103]);
 }
 
+#[test]
+fn a_rename_that_is_rolled_back_keeps_the_order() {
+    let stage = Stage::any();
+    let receiver = Receiver::start();
+    let [relay] = start(&stage, &receiver);
+    stage.outboxd(&["pause", "crm/orders", "sales/orders"]).ok();
+    for (number, from, to) in [(1, "crm", "sales"), (2, "sales", "crm")] {
+        publish(&stage, "k", number..=number);
+        wait_for_rows(&stage, &format!("topic = '{from}/orders'"), 1);
+        fs::rename(stage.plugins().join(format!("{from}.toml")), stage.plugins().join(format!("{to}.toml"))).unwrap();
+        relay.wait_for_log(&format!("renamed to {to}"));
+    }
+    publish(&stage, "k", 3..=3);
+
+    stage.outboxd(&["resume", "sales/orders"]).ok();
+    wait_for_rows(&stage, "last_error like '%earlier copies%'", 1);
+    stage.outboxd(&["resume", "crm/orders"]).ok();
+
+    wait_for_rows(&stage, "state <> 'delivered'", 0);
+    assert_eq!(numbers(&receiver, "/crm"), [1, 2, 3]);
+}
+
 fn the_untried_copies_of_a_gap_are_discarded_and_can_be_redriven(stage: Stage) {
     let receiver = Receiver::start();
     let [relay] = start(&stage, &receiver);

@@ -11,6 +11,7 @@ use outboxd_test_support::{skip, wait_for};
 use serde_json::Value;
 
 use outboxd_test_support::http::wait_until;
+use outboxd_test_support::sql::number;
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
 /// The promise of the documentation.
@@ -30,6 +31,7 @@ struct Pair<'a> {
     url: String,
     replica_url: String,
     replica_socket: PathBuf,
+    stop_replication: &'a dyn Fn(),
     end_primary: &'a dyn Fn(),
     promote_replica: &'a dyn Fn(),
 }
@@ -79,15 +81,51 @@ fn fail_over(pair: Pair) {
     assert!(relay.is_running());
 }
 
-fn fail_over_postgres(old: OldPrimary) {
+/// The replica has ten messages, but not the commits that delivered them.
+fn lose_commits(pair: Pair) {
+    let stage = Stage::on(pair.url);
+    let receiver = Receiver::start();
+    stage.install_ordered_webhook(&receiver.url("/"));
+    let publish = || stage.publish_lines_of_key("orders", "k", &vec!["1".to_owned(); 10]);
+    let replicated = publish();
+    let on_replica = || stage.outboxd(&["messages", "show", &replicated[9], "--database", &pair.replica_url]);
+    assert!(wait_for(PATIENCE, || on_replica().status.success()));
+    (pair.stop_replication)();
+    let lost = publish();
+    let _relay = stage.relay();
+    stage.wait_until_delivered(20);
+
+    (pair.end_primary)();
+    (pair.promote_replica)();
+    pair.name.lead_to(pair.replica_socket);
+    let new = publish();
+
+    stage.wait_until_delivered(20);
+    let ids = Vec::from_iter(receiver.received().iter().map(|request| request.id().to_owned()));
+    assert_eq!(ids, [replicated.clone(), lost, replicated, new].concat());
+}
+
+#[test]
+#[ignore = "tests/long failovers runs it"]
+fn a_replica_that_lost_commits_repeats_an_owners_messages_in_order_and_with_their_ids() {
+    fail_over_postgres(OldPrimary::Killed, lose_commits);
+    fail_over_mariadb(OldPrimary::Killed, lose_commits);
+}
+
+fn fail_over_postgres(old: OldPrimary, scenario: fn(Pair)) {
     let primary = TestPostgres::start();
     let standby = primary.standby();
     let name = Proxy::before_postgres(primary.socket_folder());
-    fail_over(Pair {
+    scenario(Pair {
         url: name.postgres_url("postgres"),
         name,
         replica_url: standby.url(),
         replica_socket: standby.socket(),
+        stop_replication: &|| {
+            standby.execute("alter system set primary_conninfo = ''");
+            standby.execute("select pg_reload_conf()");
+            assert!(wait_for(PATIENCE, || number(&primary.url(), "select count(*) from pg_stat_replication") == 0));
+        },
         end_primary: &|| match old {
             OldPrimary::Killed => primary.kill(),
             OldPrimary::Demoted => {
@@ -99,7 +137,7 @@ fn fail_over_postgres(old: OldPrimary) {
     });
 }
 
-fn fail_over_mariadb(old: OldPrimary) {
+fn fail_over_mariadb(old: OldPrimary, scenario: fn(Pair)) {
     if !TestMySql::is_mariadb() {
         skip("MariaDB, whose statements set up the replication: unset OUTBOXD_TEST_MYSQLD");
     }
@@ -110,11 +148,12 @@ fn fail_over_mariadb(old: OldPrimary) {
     replica.execute(&format!("change master to {source}; start slave")).unwrap();
     let url = primary.database();
     let socket = |server: &TestMySql| server.socket().display().to_string();
-    fail_over(Pair {
+    scenario(Pair {
         url: TestMySql::url_through(&name, &url),
         name,
         replica_url: url.replace(&socket(&primary), &socket(&replica)),
         replica_socket: replica.socket(),
+        stop_replication: &|| replica.execute("stop slave").unwrap(),
         end_primary: &|| match old {
             OldPrimary::Killed => primary.kill(),
             OldPrimary::Demoted => primary.execute("set global read_only = 1").unwrap(),
@@ -125,22 +164,22 @@ fn fail_over_mariadb(old: OldPrimary) {
 
 #[test]
 fn postgres_standby_takes_over_from_a_killed_primary() {
-    fail_over_postgres(OldPrimary::Killed);
+    fail_over_postgres(OldPrimary::Killed, fail_over);
 }
 
 #[test]
 fn postgres_standby_takes_over_from_a_demoted_primary() {
-    fail_over_postgres(OldPrimary::Demoted);
+    fail_over_postgres(OldPrimary::Demoted, fail_over);
 }
 
 #[test]
 fn mariadb_replica_takes_over_from_a_killed_primary() {
-    fail_over_mariadb(OldPrimary::Killed);
+    fail_over_mariadb(OldPrimary::Killed, fail_over);
 }
 
 #[test]
 fn mariadb_replica_takes_over_from_a_demoted_primary() {
-    fail_over_mariadb(OldPrimary::Demoted);
+    fail_over_mariadb(OldPrimary::Demoted, fail_over);
 }
 
 #[test]

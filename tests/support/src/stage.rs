@@ -124,6 +124,13 @@ impl Stage {
         self.install("webhook", &guests::plugin("webhook"), &manifest);
     }
 
+    pub fn install_ordered_webhook(&self, url: &str) {
+        self.install_webhook(url);
+        let manifest = self.plugins().join("webhook.toml");
+        let text = std::fs::read_to_string(&manifest).expect("the manifest");
+        std::fs::write(manifest, format!("ordered = true\n{text}")).expect("the manifest is written");
+    }
+
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(crate::binary());
         command.args(args).arg("--config").arg(self.config()).current_dir(self.path());

@@ -103,7 +103,7 @@ impl Selection {
             let name = outbox.name.clone();
             match outbox.responding() {
                 Ok(admin) => across.targets.push(Target { name, server: outbox.server.clone(), handle: admin.clone() }),
-                Err(error) => across.unavailable.push(Unavailable { outbox: name, error: error.into() }),
+                Err(error) => across.unavailable.push(Unavailable { outbox: name, error }),
             }
         }
         across
@@ -154,19 +154,17 @@ pub struct OutboxStatus {
 }
 
 impl Outbox {
-    fn responding(&self) -> Result<&Admin, &str> {
-        let admin = self.admin.as_ref().map_err(String::as_str)?;
-        if admin.snapshot.load().answers() { Ok(admin) } else { Err("the database does not respond, or is read-only") }
+    fn responding(&self) -> Result<&Admin, String> {
+        let admin = self.admin.as_ref()?;
+        if !admin.snapshot.load().answers() {
+            return Err("the database does not respond, or is read-only".into());
+        }
+        admin.recent.refusal.environment.borrow().clone().map_or(Ok(admin), Err)
     }
 
     /// Why this relay can't deliver from the outbox.
-    pub(crate) fn error(&self) -> Option<&str> {
-        match self.responding() {
-            Ok(admin) => {
-                admin.recent.writes.are_failing().then_some("the relay cannot write to the database; see its log")
-            }
-            Err(error) => Some(error),
-        }
+    pub(crate) fn error(&self) -> Option<String> {
+        self.responding().map_or_else(Some, |admin| admin.recent.why_stopped())
     }
 
     pub(crate) fn status(&self) -> OutboxStatus {
@@ -176,7 +174,7 @@ impl Outbox {
             name: self.name.clone(),
             database: self.database.clone(),
             table: self.table.clone(),
-            error: self.error().map(|error| outboxd_base::redact::text(error).into_owned()),
+            error: self.error().map(|error| outboxd_base::redact::text(&error).into_owned()),
             waiting: sum(|stats| stats.live().saturating_sub(stats.scheduled)),
             dead: sum(TopicStats::dead_letters),
             oldest_due_ms: topics.iter().filter_map(|topic| topic.stats.oldest_due_ms).max(),

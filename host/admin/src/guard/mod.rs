@@ -116,7 +116,7 @@ impl Guard {
             return Err(Refusal::TooManyWrongTokens);
         }
         let Some(access) = credentials.access(token, self.read_only_token.load().as_deref()) else {
-            self.rate_limit.wrong(peer);
+            self.rate_limit.wrong(peer, headers[AUTHORIZATION].as_bytes());
             return Err(Refusal::Unauthorized);
         };
         Ok(Session { access, csrf_token: credentials.csrf_token().filter(|_| access == Access::Full) })

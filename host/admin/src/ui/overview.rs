@@ -29,7 +29,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     let scheduled = crate::schedules::list(&admin).await;
     let orphans = orphans::list(&admin, &loaded).await;
     let body = html! {
-        div #live-verdict data-live { (verdict(&admin.snapshot.load(), &topics, &loaded, &brokers, &hour)) }
+        div #live-verdict data-live { (verdict(&admin.snapshot.load(), admin.recent.why_stopped(), &topics, &loaded, &brokers, &hour)) }
         section #live-activity data-live aria-labelledby="activity" {
             div.head {
                 h2 #activity { "Activity" }

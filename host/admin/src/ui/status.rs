@@ -28,12 +28,16 @@ pub type Finding = (String, Option<String>);
 /// `hour` is the activity of the last hour.
 pub fn verdict(
     snapshot: &Snapshot,
+    why_stopped: Option<String>,
     topics: &[Topic],
     plugins: &[PluginInfo],
     brokers: &[BrokerInfo],
     hour: &Activity,
 ) -> Markup {
     let mut problems: Vec<Finding> = of_database(snapshot).into_iter().map(|line| (line, None)).collect();
+    problems.extend(
+        why_stopped.filter(|_| snapshot.answers()).map(|why| (format!("This relay delivers nothing: {why}."), None)),
+    );
     problems.extend(of_brokers(brokers));
     problems.extend(topics.iter().flat_map(|topic| of_topic(topic, hour)));
     problems.extend(of_plugins(plugins));

@@ -81,13 +81,12 @@ impl Health {
         self.is_proven = !self.was_denied;
     }
 
-    /// Records a denial, and returns whether it counts as a fault. This process may lack a secret that the others had, so their
+    /// Notes that it was denied a host or a secret. This process may lack a secret that the others had, so their
     /// successes no longer count.
     #[doc(hidden)]
-    pub fn suspects_denial(&mut self) -> bool {
+    pub fn note_denial(&mut self) {
         self.was_denied = !self.succeeded;
         self.is_proven = self.succeeded;
-        self.was_denied
     }
 
     /// Whether this version has delivered a message in this process.

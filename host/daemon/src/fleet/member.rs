@@ -140,11 +140,15 @@ impl Members {
         let is_shard = outbox.placement.is_some();
         if !is_shard {
             let settings = Arc::new((self.shared.clone(), outbox.clone()));
-            relay = relay.rechecking(move || {
+            relay = open.rechecking(relay, move || {
                 let settings = settings.clone();
                 async move { settings.0.prepare(&settings.1).await }
             });
-            tasks.start(|end| Scheduler::default().run_for(name.clone(), store.clone(), self.schedules.clone(), end));
+            let name = name.clone();
+            let schedules = self.schedules.clone();
+            open.start_changing(&tasks, move |store, cadence| {
+                Scheduler::default().run_for(name.clone(), store, schedules.clone(), cadence.end)
+            });
         }
         let others = self.names.lock().len() - 1;
         let delay = stop.run_until_cancelled(sleep(SPREAD.mul_f64(others as f64 * fastrand::f64())));

@@ -67,6 +67,7 @@ async fn run_entry(shared: &Arc<Shared>, source: &OutboxSource, shutdown: &Cance
     };
     let Some(changes) = shutdown.run_until_cancelled(watcher.refresh()).await else { return Vec::new() };
     let skips_shards = matches!(source, OutboxSource::Citus(_)) && !watcher.problems().is_empty();
+    shared.tenants.update(&changes.added, &[]);
     let runs = changes.added.into_iter().map(|outbox| {
         let span = span(&outbox.name);
         tokio::spawn(run_outbox(shared.clone(), outbox, shutdown.clone()).instrument(span))

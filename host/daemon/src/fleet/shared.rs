@@ -16,6 +16,7 @@ use tracing::{Span, error, error_span, info, warn};
 
 use crate::delivery::Delivery;
 use crate::discovery::Watcher;
+use crate::environment::{Guard, Tenants};
 use crate::loading::Loading;
 use crate::open::warn_of_old_version;
 use crate::options::outbox_options;
@@ -30,6 +31,7 @@ pub struct Shared {
     pub handlers: Arc<dyn Handlers>,
     pub metrics: Arc<FleetMetrics>,
     pub loading: Loading,
+    pub tenants: Tenants,
     plugins: Arc<PluginHost>,
     servers: Servers,
     /// The addresses that plugins cannot reach. Every connection attempt adds to them.
@@ -45,6 +47,7 @@ impl Shared {
             handlers: delivery.handlers.clone(),
             metrics: Arc::default(),
             loading: delivery.loading.clone(),
+            tenants: Tenants::default(),
             plugins: delivery.plugins.clone(),
             servers: Servers::new(ServerOptions { connections_max, poll_interval }),
             databases: delivery.databases.clone(),
@@ -80,11 +83,15 @@ impl Shared {
 
     /// Tries once to open the outbox. Its table is created or updated first, if its settings allow that.
     pub async fn open(&self, outbox: &OutboxConfig) -> Result<OpenOutbox, StoreError> {
-        let store = self.servers.connect_as(&outbox.name, &self.options(outbox)?).await?;
+        let connected = self.servers.connect_as(&outbox.name, &self.options(outbox)?).await;
+        let store = connected.inspect_err(|_| self.tenants.tried(&outbox.name))?;
+        let guard = Guard::new(store.admin.clone(), &self.config).among(&self.tenants, outbox);
+        guard.check_before_migrating().await?;
+        self.tenants.tried(&outbox.name);
         self.prepare(outbox).await?;
-        outboxd_admin::operations::environment::check(&*store.admin, self.config.environment.as_deref()).await?;
+        guard.check_at_start().await?;
         self.databases.add(store.addresses.iter().copied());
-        Ok(OpenOutbox::new(Some(&outbox.name), store, &self.plugins, self.handlers.clone(), &self.config))
+        Ok(OpenOutbox::new(Some(&outbox.name), store, guard, &self.plugins, self.handlers.clone(), &self.config).await)
     }
 
     /// A role that may not migrate, or a table that stays locked, stops no outbox whose schema is new enough to deliver.

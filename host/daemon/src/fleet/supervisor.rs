@@ -128,6 +128,7 @@ impl Supervisor {
             let Some(changes) = stop.run_until_cancelled(watcher.refresh()).await else { break };
             self.members.outboxes.set_problems(entry, watcher.problems().to_vec());
             gauge.show(&watcher);
+            self.members.shared.tenants.update(&changes.added, &changes.removed);
             for name in changes.removed {
                 outboxes.remove(&name);
             }

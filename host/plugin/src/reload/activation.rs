@@ -15,7 +15,7 @@ use super::validator::Origin;
 use crate::compile::Content;
 use crate::manifest::Manifest;
 use crate::runtime::script::NO_HANDLER;
-use crate::serving::{Canary, CanaryProgress, PluginSet};
+use crate::serving::{Canary, CanaryProgress, Plugin, PluginSet};
 
 impl Loader {
     /// Applies the results of the loads that have ended, and unloads the plugins that are `gone`.
@@ -32,6 +32,12 @@ impl Loader {
         let activated = self.activate(folder, gone);
         // A conflict is a rejection too.
         self.update_fallbacks(folder).await;
+        // Code that has arrived before its manifest has no settings yet, and must not count as known.
+        for Plugin { version, .. } in self.registry.set.load_full().plugins.iter().map(Arc::as_ref) {
+            self.registry
+                .holds
+                .send_if_modified(|holds| !version.manifest.settings.is_empty() && holds.note_running(&version.name));
+        }
         for (name, content) in activated {
             let loader = self.clone();
             spawn_blocking(move || loader.registry.save_last_good(&name, &content)).await.ok();
@@ -87,6 +93,7 @@ impl Loader {
             let log = |error: String| log_unusable_fallback(&name, &error);
             let content = self.read_last_good(name.clone()).await;
             let files = content.and_then(|content| self.files(&name, &self.dir.join(file), content).map_err(log).ok());
+            files.iter().for_each(|files| self.update_holds(folder, [(&*name, &files.manifest.settings)]));
             let state = files.map_or(State::Rejected(None), |files| self.load(files, Origin::LastGood, retry));
             folder.fallbacks.insert(name, state);
         }

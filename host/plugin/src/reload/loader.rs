@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tracing::instrument::WithSubscriber as _;
 use tracing::{info, warn};
 
-use super::missing::{absolute, missing, possible_subscribers, unknown_overrides};
+use super::missing::{UnusedOverrides, absolute, missing, possible_subscribers, unknown_overrides};
 use super::problems::{Problems, SKIPPED_LINES_MAX};
 use super::scan::{Known, Scan, scan_folder};
 use super::state::{Files, Load, Retry, State};
@@ -58,6 +58,7 @@ pub(super) struct Folder {
     missing: BTreeMap<String, Instant>,
     /// When each plugin's manifest was first seen missing, or the file that takes precedence over its source file.
     incomplete: BTreeMap<String, Instant>,
+    unused_overrides: UnusedOverrides,
     error: Option<String>,
     /// The warnings about missing files that have been logged.
     missing_files: BTreeSet<String>,
@@ -160,6 +161,13 @@ impl Loader {
         self.log_findings(folder, &scan);
         // This precedes any activation. Otherwise the slower subscribers would miss copies.
         self.update_subscriptions(folder, &scan);
+        folder.unused_overrides = UnusedOverrides::of(&scan, &self.validator.sandbox.secrets);
+        self.update_holds(
+            folder,
+            scan.manifests
+                .iter()
+                .filter_map(|manifest| Some((manifest.name(), &manifest.destination.as_ref()?.settings))),
+        );
         scan.found.retain(|name, _| !folder.subscriptions.would_take_its_own_topic(name));
         let gone = self.gone(folder, &scan);
         self.forget(folder, &scan);
@@ -177,6 +185,19 @@ impl Loader {
         }
         self.advance(folder, &gone).await;
         if scan.unstable { NextScan::Repeat } else { folder.next_scan() }
+    }
+
+    /// Takes the names and the settings of plugins, before they are activated.
+    pub(super) fn update_holds<'a>(
+        &self,
+        folder: &Folder,
+        plugins: impl IntoIterator<Item = (&'a str, &'a BTreeMap<String, String>)>,
+    ) {
+        let secrets = &self.validator.sandbox.secrets;
+        let verdicts = plugins
+            .into_iter()
+            .map(|(name, settings)| (name.into(), folder.unused_overrides.lost_by(name, settings, secrets)));
+        self.registry.holds.send_modify(|holds| holds.suspect(verdicts.collect()));
     }
 
     fn log_findings(&self, folder: &mut Folder, scan: &Scan) {

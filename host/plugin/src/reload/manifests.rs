@@ -13,7 +13,7 @@ use outboxd_egress::secrets::Secrets;
 use outboxd_files::{MANIFEST_BYTES_MAX, check_name, has_code, read_regular, valid_name};
 use toml::{Table, Value};
 
-use crate::manifest::{Ceiling, Manifest};
+use crate::manifest::{Ceiling, Manifest, dead_letter_topic};
 use crate::serving::Declared;
 
 /// A manifest's errors are truncated to this length. Characters.
@@ -114,7 +114,7 @@ impl ManifestRules {
             Err(error) => (String::new(), Err(invalid(error.to_string()))),
         };
         let declared = match &manifest {
-            Ok(manifest) => Declared::of(stem, manifest),
+            Ok(manifest) => Declared::of(stem, manifest, dead_letter_topic(&text)),
             Err(_) => guess(valid_name(stem), &text),
         };
         let destination = manifest.as_ref().ok().map(|manifest| Destination {
@@ -168,7 +168,15 @@ fn guess(name: String, text: &str) -> Declared {
     let skips = table.get("on_dead").and_then(Value::as_str) == Some("skip");
     let on_dead = if skips { OnDead::Skip } else { OnDead::Block };
     let order = if is_ordered { Order::ByKey { on_dead } } else { Order::None };
-    Declared { name, is_valid: false, subscriptions, topics: vec![], order, former_names: vec![] }
+    Declared {
+        name,
+        is_valid: false,
+        subscriptions,
+        topics: vec![],
+        order,
+        dead_letter_topic: None,
+        former_names: vec![],
+    }
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! Warns about missing components and invalid manifests, which would otherwise go unnoticed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use outboxd_base::toml_reader::plain_table;
 use outboxd_egress::secrets::Secrets;
 use outboxd_files::sources_beside;
 
@@ -42,6 +43,31 @@ pub(super) fn unknown_overrides<'a>(scan: &'a Scan, secrets: &'a Secrets) -> imp
     unknown.map(|name| {
         format!("[plugin.{name}] of outboxd.toml names no plugin in the folder; correct its name, or remove it")
     })
+}
+
+/// The entries of `[plugin]` that match no plugin, each with the names of its settings.
+#[derive(Default)]
+pub(super) struct UnusedOverrides(Vec<(String, Vec<String>)>);
+
+impl UnusedOverrides {
+    pub(super) fn of(scan: &Scan, secrets: &Secrets) -> UnusedOverrides {
+        let names = scan.names();
+        let unused = secrets.overrides().iter().filter(|(name, _)| !names.contains(name.as_str()));
+        let settings = |text: &str| Some(plain_table(text)?.get("settings")?.as_table()?.keys().cloned().collect());
+        UnusedOverrides(unused.filter_map(|(name, text)| Some((name.clone(), settings(text)?))).collect())
+    }
+
+    /// Returns the one that a plugin with these settings may have lost by a rename.
+    pub(super) fn lost_by(
+        &self,
+        plugin: &str,
+        defined: &BTreeMap<String, String>,
+        secrets: &Secrets,
+    ) -> Option<String> {
+        let (name, _) =
+            self.0.iter().find(|(_, keys)| !keys.is_empty() && keys.iter().all(|key| defined.contains_key(key)))?;
+        (!secrets.overrides().contains_key(plugin)).then(|| name.clone())
+    }
 }
 
 /// Warnings about the invalid manifests that get surplus copies.

@@ -104,10 +104,10 @@ impl Subscriptions {
                 events.extend(self.keep_absent(name, old, is_disabled, now));
             }
         }
-        // A name that is in use again has its own copies.
+        // A plugin that takes up another's former name gets that name's copies.
         let names = BTreeSet::from_iter(self.members.keys().cloned());
-        for member in self.members.values_mut() {
-            member.declared.former_names.retain(|former| !names.contains(&former.name));
+        for (own, member) in &mut self.members {
+            member.declared.former_names.retain(|former| former.name == *own || !names.contains(&former.name));
         }
         events
     }

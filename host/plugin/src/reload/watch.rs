@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use notify::{RecommendedWatcher, RecursiveMode, Watcher};
 use outboxd_base::platform;
@@ -89,8 +89,8 @@ impl Loader {
 #[derive(Default)]
 struct Watched {
     watcher: Option<RecommendedWatcher>,
-    /// Device and inode.
-    folder: Option<(u64, u64)>,
+    /// Device, inode and creation time. A folder that is deleted and created again often gets the same inode.
+    folder: Option<(u64, u64, Option<SystemTime>)>,
     /// On a network share, changes made by other machines produce no events.
     is_shared: bool,
     has_warned: bool,
@@ -104,7 +104,7 @@ impl Watched {
     /// Watches the folder that is at `dir` now. Returns true if the watch is new or the folder was replaced, since
     /// changes may have been missed.
     fn renew(&mut self, dir: &Path, hint: &mpsc::Sender<()>) -> bool {
-        let folder = std::fs::metadata(dir).ok().map(|meta| (meta.dev(), meta.ino()));
+        let folder = std::fs::metadata(dir).ok().map(|meta| (meta.dev(), meta.ino(), meta.created().ok()));
         let is_other = folder != self.folder;
         if !is_other && self.watcher.is_some() {
             return false;
@@ -196,6 +196,23 @@ mod tests {
     use notify::{Error, Event};
 
     use super::*;
+
+    #[test]
+    fn a_folder_that_is_created_again_is_watched_again() {
+        // Unlike one in memory, a file system on disk reuses inodes.
+        let parent = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
+        let dir = parent.path().join("plugins");
+        let (hint, _hints) = mpsc::channel(1);
+        let mut watched = Watched::default();
+
+        for _ in 0..2 {
+            std::fs::create_dir(&dir).unwrap();
+            assert!(watched.renew(&dir, &hint) && !watched.renew(&dir, &hint));
+            // File times are as coarse as the kernel's tick.
+            std::thread::sleep(Duration::from_millis(20));
+            std::fs::remove_dir(&dir).unwrap();
+        }
+    }
 
     #[test]
     fn every_event_that_may_be_a_change_causes_a_scan_and_so_do_lost_events() {

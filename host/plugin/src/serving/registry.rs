@@ -12,11 +12,13 @@ use outboxd_base::schedule::Schedule;
 use outboxd_core::endpoint_rules::TEST_TOPIC;
 use outboxd_core::{Admission, BatchLimits, CopyTopic, Order, RetryPolicy, Subscription, TopicPattern};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use super::canary::{Canary, CanaryHandler};
 use super::canary_progress::Decision;
 use super::endpoints::{EndpointDelivery, EndpointFanOut};
 use super::guest::Guest;
+use super::holds::Holds;
 use super::renamed::AfterFormerNames;
 use super::subscribers::{Declared, FAN_OUT_PLUGIN, FanOut, is_disowned, names_before, renamed_topic};
 use super::usage::count_reload;
@@ -92,6 +94,7 @@ pub(crate) struct Registry {
     pub(crate) changing: Mutex<()>,
     /// The digest of the rolled-back version and the reason, by plugin name.
     pub(crate) rolled_back: Mutex<BTreeMap<String, (String, String)>>,
+    pub(crate) holds: watch::Sender<Holds>,
     pub(crate) outboxes: Arc<Outboxes>,
     cache: Arc<Cache>,
     dir: PathBuf,
@@ -117,6 +120,7 @@ impl Registry {
             is_loading: AtomicBool::new(false),
             changing: Mutex::default(),
             rolled_back: Mutex::default(),
+            holds: watch::Sender::default(),
             outboxes: Arc::default(),
             cache,
             dir,
@@ -180,9 +184,9 @@ impl Registry {
     }
 
     /// Makes an ordered route wait for the copies under its plugin's former names.
-    fn keep_order(&self, plugin: &Plugin, topic: &str, route: Route) -> Route {
+    fn keep_order(&self, topic: &str, route: Route) -> Route {
         let is_ordered = matches!(route.order, Order::ByKey { .. });
-        match is_ordered.then(|| names_before(&plugin.version.name, topic, &self.declared.load())).flatten() {
+        match is_ordered.then(|| names_before(topic, &self.declared.load())).flatten() {
             Some(names) => {
                 let handler =
                     Arc::new(AfterFormerNames { inner: route.handler, names, outboxes: self.outboxes.clone() });
@@ -262,11 +266,13 @@ impl Handlers for Registry {
             return Some(route);
         }
         let Some(plugin) = self.owner(topic, &set) else { return self.fan_out_route(topic, &set) };
-        if is_disowned(&plugin.version.name, topic, &self.declared.load()) {
+        if is_disowned(&plugin.version.name, topic, &self.declared.load())
+            || self.holds.borrow().holds(&plugin.version.name)
+        {
             return None;
         }
         match (plugin.version.manifest.endpoints.is_some(), CopyTopic::is_for_endpoints(topic)) {
-            (true, false) => return Some(self.keep_order(plugin, topic, self.endpoint_fan_out_route(plugin)?)),
+            (true, false) => return Some(self.keep_order(topic, self.endpoint_fan_out_route(plugin)?)),
             // The manifest has lost its `endpoints`. The copies wait, rather than go to the plugin's own URL.
             (false, true) => return None,
             _ => {}
@@ -283,7 +289,7 @@ impl Handlers for Registry {
             rate: plugin.version.manifest.rate,
             admission: plugin.version.admission(),
         };
-        Some(self.keep_order(plugin, topic, route))
+        Some(self.keep_order(topic, route))
     }
 
     fn plugins(&self) -> usize {
@@ -301,10 +307,15 @@ impl Handlers for Registry {
     /// A message that dies before its fan-out is lost to every subscriber.
     fn dead_letter_topics(&self, topic: &str) -> Vec<String> {
         let set = self.set.load();
-        let subscribers =
-            set.plugins.iter().filter(|plugin| plugin.subscriptions().any(|wanted| wanted.matches(topic)));
-        let plugins = self.owner(topic, &set).map_or_else(|| subscribers.collect(), |owner| vec![owner]);
-        let topics = plugins.into_iter().filter_map(|plugin| plugin.version.dead_letter_topic.clone());
+        if let Some(owner) = self.owner(topic, &set) {
+            return Vec::from_iter(owner.version.dead_letter_topic.clone());
+        }
+        let live = set.plugins.iter().filter(|plugin| plugin.subscriptions().any(|wanted| wanted.matches(topic)));
+        let declared = self.declared.load();
+        let others = declared.iter().filter(|other| other.subscribes_to(topic) && set.find(&other.name).is_none());
+        let topics = live
+            .filter_map(|plugin| plugin.version.dead_letter_topic.clone())
+            .chain(others.filter_map(|other| other.dead_letter_topic.clone()));
         Vec::from_iter(BTreeSet::from_iter(topics))
     }
 

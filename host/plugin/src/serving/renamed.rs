@@ -17,7 +17,7 @@ use crate::outboxes::{AttachedOutbox, Outboxes};
 /// How long after a name has ended a fan-out that was in flight may still write a copy for it.
 pub(crate) const LAST_COPY_WITHIN: Duration = Duration::from_secs(60);
 
-/// Releases a message while its key has unfinished copies under a former name. Other keys don't wait.
+/// Releases a message while its key has earlier unfinished copies under another name. Other keys don't wait.
 pub(super) struct AfterFormerNames {
     pub(super) inner: Arc<dyn Handler>,
     pub(super) names: Vec<FormerName>,
@@ -58,7 +58,8 @@ impl AfterFormerNames {
             let waits = format!("its subscriber was renamed, so it waits for its key's earlier copies in {topic:?}");
             let earlier = topic.clone();
             let key = key.clone();
-            match outbox.run(|store| async move { store.key_backlog(&earlier, &key).await }).await {
+            let id = claim.message.id;
+            match outbox.run(|store| async move { store.key_backlog(&earlier, &key, id).await }).await {
                 Ok(KeyBacklog::Empty) => drop(outbox.empty_at.lock().insert(topic, Instant::now())),
                 Ok(KeyBacklog::OtherKeys) => {}
                 Ok(KeyBacklog::MayHaveKey) => return Err(waits),

@@ -29,6 +29,7 @@ pub(crate) struct Declared {
     /// The topics that it wants to own.
     pub(crate) topics: Vec<TopicPattern>,
     pub(crate) order: Order,
+    pub(crate) dead_letter_topic: Option<String>,
     /// The names that it had on this relay, oldest first. It delivers their copies too.
     pub(crate) former_names: Vec<FormerName>,
 }
@@ -46,16 +47,21 @@ pub(super) fn renamed_topic(topic: &str, declared: &[Declared]) -> Option<String
     Some(copies.for_plugin(&renamed.name).to_string())
 }
 
-/// Returns the names that `plugin` had before the one in `topic`.
-pub(super) fn names_before(plugin: &str, topic: &str, declared: &[Declared]) -> Option<Vec<FormerName>> {
+/// Returns the names that a subscriber had before the one in `topic`. After a rollback, two names precede each other.
+pub(super) fn names_before(topic: &str, declared: &[Declared]) -> Option<Vec<FormerName>> {
     let name = CopyTopic::parse(topic)?.plugin();
-    let own = declared.iter().find(|own| own.name == plugin && (name == plugin || own.was_named(name)))?;
-    let names = Vec::from_iter(own.former_names.iter().take_while(|former| former.name != name).cloned());
+    let own = declared.iter().find(|own| own.name == name || own.was_named(name))?;
+    let end = if own.name == name {
+        own.former_names.len()
+    } else {
+        own.former_names.iter().rposition(|former| former.name == name)?
+    };
+    let names = Vec::from_iter(own.former_names[..end].iter().filter(|former| former.name != name).cloned());
     (!names.is_empty()).then_some(names)
 }
 
 impl Declared {
-    pub(crate) fn of(name: &str, manifest: &Manifest) -> Declared {
+    pub(crate) fn of(name: &str, manifest: &Manifest, dead_letter_topic: Option<String>) -> Declared {
         let (subscriptions, topics) = (manifest.subscriptions.clone(), manifest.topics.clone());
         Declared {
             name: name.into(),
@@ -63,6 +69,7 @@ impl Declared {
             subscriptions,
             topics,
             order: manifest.order,
+            dead_letter_topic,
             former_names: vec![],
         }
     }

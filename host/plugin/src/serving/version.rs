@@ -105,6 +105,9 @@ impl Version {
         };
         let mut health = self.health();
         let was_parked = health.is_parked();
+        if reason == Reason::Denied {
+            health.note_denial();
+        }
         let blame = health.record(fault, Instant::now());
         self.code.is_noisy.store(health.is_noisy(), Ordering::Relaxed);
         if health.is_parked() && !was_parked {
@@ -119,7 +122,7 @@ impl Version {
     /// Returns whether a retry without an external cause counts as a fault.
     fn suspects(&self, reason: Reason, claim: &Claim, past: &Past) -> bool {
         match reason {
-            Reason::Denied => self.health().suspects_denial(),
+            Reason::Denied => !self.health().has_succeeded(),
             _ => self.health().suspects_retry(!past.is_retry, self.manifest.retry.is_final(claim.attempt)),
         }
     }

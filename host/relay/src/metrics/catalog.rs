@@ -25,6 +25,8 @@ impl Metric {
 const GROUPS: &[(&str, &[Metric])] = &[
     ("Outbox", &[
         Metric(Gauge, "outboxd_database_up", "1 while the database responds. Only without `[outboxes]`"),
+        Metric(Gauge, "outboxd_delivery_stopped",
+            "1 while the outbox belongs to another environment, is incomplete or can't be written. Only without `[outboxes]`"),
         Metric(Gauge, "outboxd_outboxes{outbox,state}", "Outboxes that are up or down. Only with `[outboxes]`"),
         Metric(Gauge, "outboxd_discovery_problem{entry,kind}",
             "1 while an entry of `[outboxes]` misses outboxes, by kind: failed, skipped-names or skipped-shards"),

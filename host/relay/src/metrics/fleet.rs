@@ -102,7 +102,7 @@ impl FleetMetrics {
 
 impl Sum {
     fn add(&mut self, snapshot: &Snapshot, recent: &Recent, listening: Listening) {
-        match snapshot.answers() && !recent.writes.are_failing() {
+        match snapshot.answers() && recent.why_stopped().is_none() {
             true => self.up += 1,
             false => self.down += 1,
         }

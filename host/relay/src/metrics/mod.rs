@@ -11,6 +11,7 @@ mod handlers;
 mod labels;
 mod metered;
 mod recent;
+mod refusal;
 mod rollups;
 mod waits;
 mod writes;

@@ -7,6 +7,7 @@ use outboxd_store::Tally;
 use parking_lot::Mutex;
 use serde::Serialize;
 
+use super::refusal::Refusal;
 use super::rollups::Tallying;
 use super::waits::LatestWaits;
 use super::writes::Writes;
@@ -19,6 +20,8 @@ const FAILURES_MAX: usize = 50;
 pub struct Recent {
     pub tallying: Tallying,
     pub writes: Writes,
+    #[doc(hidden)]
+    pub refusal: Refusal,
     pub activity: Activity,
     pub waits: Arc<LatestWaits>,
     state: Mutex<State>,
@@ -43,6 +46,15 @@ pub struct Failure {
 }
 
 impl Recent {
+    /// Returns why the relay delivers nothing although the database responds.
+    #[doc(hidden)]
+    pub fn why_stopped(&self) -> Option<String> {
+        let Refusal { environment, schema } = &self.refusal;
+        let refusal = environment.borrow().clone().or_else(|| schema.borrow().clone());
+        refusal
+            .or_else(|| self.writes.are_failing().then(|| "the relay cannot write to the database; see its log".into()))
+    }
+
     /// Counts attempts that delivered.
     pub fn delivered(&self, topic: &str, count: u64) {
         self.tallying.note(Tally { topic: topic.into(), delivered: count as i64, ..Tally::default() });

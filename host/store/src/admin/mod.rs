@@ -71,7 +71,8 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
 
     /// Makes at most `limit` of the selected dead letters pending again, oldest death first, and returns how many.
     /// Attempts and lease expiries restart at 0, an expiry that has passed is removed, and the ID stays. The first is due
-    /// after `first_after` and each further one `spacing` later.
+    /// after `first_after` and each further one `spacing` later. A message that was discarded before its first attempt keeps
+    /// its delay.
     async fn redrive(
         &self,
         selection: &Selection,

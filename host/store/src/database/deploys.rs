@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::{KeyBacklog, MessageId};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{Database, Reader, query};
@@ -14,6 +15,9 @@ use crate::{OutboxDeploys, StoreError};
 /// Starts the key of a proof in the control table, and is followed by JSON. Its length and its closing brace keep relays from
 /// taking it for a cancellation.
 const PROOF: &str = "this plugin version has delivered: ";
+
+/// The same for a plugin that has loaded. The JSON is a pair of the environment and the plugin.
+const LOADED: &str = "this environment has loaded this plugin: ";
 
 /// The most proofs of one plugin. That leaves room for a canary, a rolling deploy and a rollback.
 const PROOFS_MAX: usize = 5;
@@ -33,21 +37,21 @@ impl Proof {
     fn key(&self) -> String {
         format!("{PROOF}{}", serde_json::to_string(self).expect("strings and numbers are valid JSON"))
     }
+}
 
-    async fn read_all(database: &impl Database) -> Result<Vec<Proof>, StoreError> {
-        let keys: Vec<(Text,)> = database.rows(query!(database.sql().stamps, PROOF)).await?;
-        Ok(keys.iter().filter_map(|(key,)| serde_json::from_str(key.0.strip_prefix(PROOF)?).ok()).collect())
-    }
+async fn read_stamps<T: DeserializeOwned>(database: &impl Database, kind: &str) -> Result<Vec<T>, StoreError> {
+    let keys: Vec<(Text,)> = database.rows(query!(database.sql().stamps, kind)).await?;
+    Ok(keys.iter().filter_map(|(key,)| serde_json::from_str(key.0.strip_prefix(kind)?).ok()).collect())
 }
 
 #[async_trait]
 impl<D: Database> OutboxDeploys for D {
     async fn proofs(&self) -> Result<Vec<String>, StoreError> {
-        Ok(Proof::read_all(self).await?.into_iter().map(|proof| proof.id).collect())
+        Ok(read_stamps::<Proof>(self, PROOF).await?.into_iter().map(|proof| proof.id).collect())
     }
 
     async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), StoreError> {
-        let mut earlier = Proof::read_all(self).await?;
+        let mut earlier = read_stamps::<Proof>(self, PROOF).await?;
         earlier.retain(|proof| proof.plugin == plugin);
         if earlier.iter().any(|proof| proof.id == id) {
             return Ok(());
@@ -61,8 +65,19 @@ impl<D: Database> OutboxDeploys for D {
         Ok(())
     }
 
-    async fn key_backlog(&self, topic: &str, key: &str) -> Result<KeyBacklog, StoreError> {
-        let counts = query!(self.sql().key_backlog, topic, key, PENDING_READ_MAX);
+    async fn loaded_plugins(&self, environment: &str) -> Result<Option<Vec<String>>, StoreError> {
+        let all: Vec<(String, Option<String>)> = read_stamps(self, LOADED).await?;
+        let own = all.iter().filter(|(name, _)| name == environment).filter_map(|(_, plugin)| plugin.clone());
+        Ok((!all.is_empty()).then(|| own.collect()))
+    }
+
+    async fn add_loaded_plugin(&self, environment: &str, plugin: Option<&str>) -> Result<(), StoreError> {
+        let key = format!("{LOADED}{}", serde_json::json!([environment, plugin]));
+        self.execute(query!(self.sql().stamp, key)).await.map(drop)
+    }
+
+    async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, StoreError> {
+        let counts = query!(self.sql().key_backlog, topic, key, PENDING_READ_MAX, before);
         Ok(match self.rows_for::<(i64, i64)>(Reader::Attempt, counts).await?[..] {
             [(0, _)] => KeyBacklog::Empty,
             [(..PENDING_READ_MAX, 0)] => KeyBacklog::OtherKeys,

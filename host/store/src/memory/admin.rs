@@ -138,13 +138,15 @@ impl OutboxAdmin for MemoryStore {
         dead.truncate(limit as usize);
         let count = dead.len() as u64;
         for (place, (_, _, row)) in dead.into_iter().enumerate() {
+            let was_never_tried = row.attempts == 0 && row.history.is_empty();
             row.state = State::Pending;
             row.attempts = 0;
             row.lapses = 0;
             row.lease_id = None;
             row.dead_at = None;
             row.expires_at = row.expires_at.filter(|expires_at| *expires_at > now);
-            row.available_at = now + milliseconds(first_after) + milliseconds(spacing.saturating_mul(place as u32));
+            let due = now + milliseconds(first_after) + milliseconds(spacing.saturating_mul(place as u32));
+            row.available_at = if was_never_tried { due.max(row.available_at) } else { due };
         }
         drop(table);
         self.signal.raise();

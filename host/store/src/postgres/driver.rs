@@ -118,6 +118,12 @@ fn server(url: String) -> Result<Server<PgConnection>, StoreError> {
     let is_socket = options.get_socket().is_some() || host.starts_with('/');
     let host = (!is_socket).then(|| (host, options.get_port()));
     // The driver would log the whole text of each slow statement.
-    let options = options.application_name("outboxd").extra_float_digits(None).disable_statement_logging();
+    let options = options
+        .application_name(APPLICATION_NAME.get().map_or("outboxd", String::as_str))
+        .extra_float_digits(None)
+        .disable_statement_logging();
     Ok(Server { url, options, host })
 }
+
+/// Replaces the name `outboxd` of all connections of this process.
+pub(super) static APPLICATION_NAME: std::sync::OnceLock<String> = std::sync::OnceLock::new();

@@ -11,7 +11,7 @@ use super::adopt::{By, Odd};
 use super::driver::connector;
 use super::objects::{MIGRATIONS, REPEATABLE};
 use super::repair::{compare, install_routines};
-use super::{Statements, adopt, notices};
+use super::{Statements, adopt, exposure, notices};
 use crate::objects::Comparison;
 use crate::row::VersionRow;
 use crate::schema::{Migrated, REVISION, records};
@@ -73,7 +73,8 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
         transaction.commit().await?;
         return Ok(plan);
     }
-    if plan.from == 0 && !options.adopts && exists(&mut transaction, &names, "{table}").await? {
+    let is_new = !exists(&mut transaction, &names, "{table}").await?;
+    if plan.from == 0 && !options.adopts && !is_new {
         return Err(crate::schema::not_adopted(table));
     }
     let odd = match plan.from {
@@ -93,6 +94,8 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
     if plan.from == 0 {
         execute(&mut transaction, sql.repair_rows.clone()).await?;
         comparison.log_creation();
+        let new = if is_new { exposure::Objects::All } else { exposure::Objects::BesideAdoptedTable };
+        exposure::withhold(&mut transaction, table, new).await?;
     }
     transaction.commit().await?;
     Ok(plan)
@@ -254,7 +257,7 @@ pub(crate) fn print(table: &TableName) -> String {
     let names = Names::postgres_schema(table);
     let sql = Statements::new(&names);
     let migrations = crate::schema::print(&names, &sql.versions, &sql.record, MIGRATIONS);
-    format!("{migrations}\n{}", names.write_into(REPEATABLE))
+    exposure::around(&format!("{migrations}\n{}", names.write_into(REPEATABLE)), table)
 }
 
 #[cfg(test)]

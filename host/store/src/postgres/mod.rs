@@ -12,12 +12,15 @@ mod connect;
 mod doctor;
 mod driver;
 mod effects;
+mod exposure;
 mod migrate;
 mod notices;
 mod objects;
 mod outbox;
 mod past_refused;
+pub(crate) mod relays;
 mod repair;
+mod sequence;
 mod session;
 mod settings;
 mod shared;
@@ -47,7 +50,7 @@ crate::statement::statements! {
     versions enable_features record
     endpoint_grant endpoints_hidden endpoint_index endpoint_index_invalid key_index
     vacuum vacuum_pages
-    columns catalog details routine_settings outdated row_security sequence doctor_server doctor_table oldest_snapshot
+    columns catalog details routine_settings outdated row_security sequence advance_sequence unpublished_columns relays doctor_server doctor_table oldest_snapshot
 }
 
 impl Statements {

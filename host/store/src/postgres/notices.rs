@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, Connection as _};
 use tracing::warn;
 
 use super::objects::OBJECTS;
-use super::{Statements, adopt, citus, repair};
+use super::{Statements, adopt, citus, exposure, repair, sequence};
 use crate::connector::Driver;
 use crate::doctor::{Finding, Verdict};
 use crate::from_row::from_row;
@@ -15,8 +15,9 @@ use crate::objects::Kind;
 use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
-/// Logs these conditions. An error of the queries is not logged here: the relay's own statements report it.
+/// Logs these conditions, and advances a sequence that is behind. An error of the queries is not logged here: the relay's own statements report it.
 pub(super) async fn tell(connection: &mut PgConnection, options: &StoreOptions) {
+    sequence::advance_if_behind(connection, options).await;
     for finding in look(connection, options).await.unwrap_or_default() {
         if finding.verdict != Verdict::Ok {
             warn!("{}", finding.describe());
@@ -36,6 +37,8 @@ pub(super) async fn look(connection: &mut PgConnection, options: &StoreOptions) 
     let schema: Option<String> =
         sqlx::query_scalar("select current_schema()::text").persistent(false).fetch_one(&mut *asked).await?;
     let citus = citus::doctor::examine(&mut asked, options).await?;
+    let exposed = exposure::examine(&mut asked, &options.table).await?;
+    let unpublished = unpublished_columns(&mut asked, &names).await?;
     asked.rollback().await?;
     let url = PostgresUrl::parse(&options.url).map_err(StoreError::invalid_url)?;
     let server = PgConnection::servers(&options.url)?.swap_remove(0);
@@ -45,7 +48,31 @@ pub(super) async fn look(connection: &mut PgConnection, options: &StoreOptions) 
         search_path(options, url.schema.as_deref().or(schema.as_deref())),
         encryption(&server.url, &server.options.get_ssl_mode()),
     ];
-    Ok(always.into_iter().chain(details).chain(citus).chain(parameters(&url)).collect())
+    Ok(always
+        .into_iter()
+        .chain(details)
+        .chain(citus)
+        .chain(exposed)
+        .chain(unpublished)
+        .chain(parameters(&url))
+        .collect())
+}
+
+async fn unpublished_columns(connection: &mut PgConnection, names: &Names) -> Result<Option<Finding>, StoreError> {
+    let sql = AssertSqlSafe(Statements::new(names).unpublished_columns.clone());
+    let tables: Vec<String> =
+        sqlx::query_scalar(sql).bind(tables(names)).persistent(false).fetch_all(connection).await?;
+    let found = format!(
+        "updates of {} fail, because \"replica identity full\" includes a generated column that a publication leaves out",
+        tables.join(", ")
+    );
+    let fixes = Vec::from_iter(tables.iter().map(|table| format!("alter table {table} replica identity default")));
+    Ok((!tables.is_empty()).then(|| Finding::fail("publication", found, format!("run: {}", fixes.join("; ")))))
+}
+
+fn tables(names: &Names) -> Vec<String> {
+    let tables = OBJECTS.iter().filter(|object| object.kind == Kind::Table);
+    tables.map(|table| names.write_into(&table.name).to_string()).collect()
 }
 
 fn parameters(url: &PostgresUrl) -> Option<Finding> {
@@ -67,9 +94,7 @@ from_row! {
 /// Answers nothing if this role sees all rows of our tables.
 pub(super) async fn row_security(connection: &mut PgConnection, names: &Names) -> Result<Option<Finding>, StoreError> {
     let sql = AssertSqlSafe(Statements::new(names).row_security.clone());
-    let tables = OBJECTS.iter().filter(|object| object.kind == Kind::Table);
-    let tables = Vec::from_iter(tables.map(|table| names.write_into(&table.name).to_string()));
-    let guarded: Vec<Guarded> = sqlx::query_as(sql).bind(tables).persistent(false).fetch_all(connection).await?;
+    let guarded: Vec<Guarded> = sqlx::query_as(sql).bind(tables(names)).persistent(false).fetch_all(connection).await?;
     Ok(hidden(&guarded))
 }
 

@@ -68,6 +68,9 @@ async fn look(
         ),
     });
     findings.push(writable(connection).await);
+    let is_full =
+        rustix::fs::statvfs(file).is_ok_and(|disk| disk.f_blocks > 0 && disk.f_bavail * disk.f_frsize < 64 << 10);
+    findings.extend(is_full.then(crate::doctor::full_disk));
     findings.push(backlog(file));
     findings.extend(compared(compare(connection, &options.table).await));
     Ok(())

@@ -11,6 +11,7 @@ fn file(name: &str, inode: u64, subscribe: &[&str]) -> ManifestFile {
         subscriptions,
         topics: vec![],
         order: Order::None,
+        dead_letter_topic: None,
         former_names: vec![],
     };
     let destination = Some(Destination { settings: BTreeMap::new(), hosts: vec![] });
@@ -125,7 +126,7 @@ fn a_slow_save_whose_first_lines_are_valid_keeps_the_subscription() {
 fn a_newcomer_with_the_same_subscriptions_and_settings_is_a_rename() {
     let folders = [vec![], vec![sales()], vec![sales()], vec![webhook("leads", 3, "/crm")], vec![crm()]];
 
-    assert_eq!(subscribers(folders), ["crm", "crm>sales", "crm>sales", "crm>sales>leads", "sales>leads>crm"]);
+    assert_eq!(subscribers(folders), ["crm", "crm>sales", "crm>sales", "crm>sales>leads", "crm>sales>leads>crm"]);
 }
 
 #[test]

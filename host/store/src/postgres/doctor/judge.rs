@@ -70,21 +70,6 @@ pub(super) fn notify_queue(server: &Server) -> Finding {
     }
 }
 
-/// Compares the sequence with the table: the order of keys follows the sequence, which logical replication does not
-/// copy.
-pub(super) fn sequence(given: i64, highest: i64, sequence: &str) -> Finding {
-    const CHECK: &str = "sequence";
-    if given >= highest {
-        return Finding::ok(CHECK, "ahead of the table");
-    }
-    Finding::fail(
-        CHECK,
-        format!("{sequence} is at {given} and the table at {highest}: new messages overtake older ones of their key"),
-        // The margin covers higher places that were not found: no index has them.
-        format!("run: select setval('{}', {})", sequence.replace('\'', "''"), highest + 1_000_000),
-    )
-}
-
 pub(super) fn privileges(table: &Table) -> Finding {
     const CHECK: &str = "privileges";
     match &table.missing_privileges[..] {
@@ -197,8 +182,8 @@ mod tests {
 
     #[test]
     fn a_sequence_behind_its_table_is_moved_beyond_it() {
-        assert_eq!(sequence(7, 7, "outbox_seq").verdict, Verdict::Ok);
-        let behind = sequence(0, 7, "outbox_seq");
+        assert_eq!(crate::postgres::sequence::judge(7, 7, "outbox_seq").verdict, Verdict::Ok);
+        let behind = crate::postgres::sequence::judge(0, 7, "outbox_seq");
         assert_eq!(behind.advice.as_deref(), Some("run: select setval('outbox_seq', 1000007)"));
     }
 

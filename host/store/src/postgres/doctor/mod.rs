@@ -15,7 +15,7 @@ use super::driver::{PgConnector, connector, direct_connector};
 use super::migrate::inspect;
 use super::objects::OBJECTS;
 use super::settings::{Purpose, settings};
-use super::{citus, notices, session};
+use super::{citus, notices, sequence, session};
 use crate::connector::Opened;
 use crate::doctor::{Finding, GRANTS, Verdict, clock, compared, shard_indexes};
 use crate::from_row::from_row;
@@ -137,6 +137,7 @@ async fn look(
     findings.extend(judge::encoding(&server));
     findings.push(clock(server.now_ms, asked, answered));
     findings.push(pooler);
+    findings.extend(within(probes::full_disk(connection)).await.unwrap_or_default());
     findings.push(judge::notify_queue(&server));
     findings.push(probes::listener(connection, options, server.listeners).await);
 
@@ -168,7 +169,7 @@ async fn look(
             findings.push(judge::privileges(&table));
             // An error here is a missing privilege, which is reported above.
             if let Ok(Some((given, highest))) = within(session::ask(connection, sql.sequence.clone())).await {
-                findings.push(judge::sequence(given, highest, &names.write_into("{seq}")));
+                findings.push(sequence::judge(given, highest, &names.write_into("{seq}")));
             }
             findings.extend(if options.shard.is_some() {
                 Some(shard_indexes(&table.missing_indexes))

@@ -92,3 +92,16 @@ async fn notification_arrives(connection: &mut PgConnection, options: &StoreOpti
     sqlx::raw_sql(AssertSqlSafe(format!("notify {channel}"))).execute(connection).await?;
     Ok(matches!(timeout(ARRIVES_WITHIN, subscription.listener.try_recv()).await, Ok(Ok(Some(_)))))
 }
+
+/// Writes a temporary table and rolls it back, since no query reports the free space. Other errors, such as a missing
+/// privilege, prove nothing.
+pub(super) async fn full_disk(connection: &mut PgConnection) -> Result<Option<Finding>, StoreError> {
+    const DISK_FULL: &str = "53100";
+    let mut transaction = connection.begin().await?;
+    let written = sqlx::raw_sql("create temporary table outboxd_probe as select generate_series(1, 10000)")
+        .execute(&mut *transaction)
+        .await;
+    transaction.rollback().await?;
+    let is_full = matches!(written, Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(DISK_FULL));
+    Ok(is_full.then(crate::doctor::full_disk))
+}

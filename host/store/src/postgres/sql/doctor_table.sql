@@ -27,6 +27,7 @@ select
             and not i.indisunique
             and ic.relname <> all($1::text[])
             and ic.oid is distinct from to_regclass({endpoint_index_literal})
+            and ic.oid is distinct from to_regclass({schema_literal} || '.' || {key_index_literal})
             and si.idx_scan = 0
             and coalesce(s.n_tup_ins, 0) >= 1000
     ) as unused_indexes,

@@ -1,14 +1,25 @@
--- Counts a sample of a topic's unfinished messages, and those of one key among them: ?1 topic, ?2 key, ?3 most pending
--- messages. A key's head may be a dead letter that blocks it. One statement sees a message in exactly one of its states.
-select count(*), count(case when sample.key = ?2 then 1 end)
+-- Samples a topic's unfinished messages: ?1 topic, ?2 key, ?3 most pending messages, ?4 the ID that they must precede. Returns
+-- the size of the sample, and how many of the key it has. The last three parts only show whether the topic is empty.
+-- A key's head may be a dead letter that blocks it. One statement sees a message in exactly one of its states.
+select count(*), count(case when sample.is_of_key then 1 end)
 from (
-    select * from (select m.key from {table} as m where m.topic = ?1 and m.state in ('pending', 'processing') order by m.available_at limit ?3) as live
+    select * from (
+        select m.key = ?2 as is_of_key
+        from {table} as m
+        where m.topic = ?1 and m.state in ('pending', 'processing') and +m.id < ?4
+        order by m.available_at
+        limit ?3
+    ) as live
     union all
-    select * from (select m.key from {table} as m where m.topic = ?1 and m.state = 'held' order by m.key limit 1) as any_held
+    select * from (
+        select true from {table} as m where m.topic = ?1 and m.key = ?2 and m.state = 'held' and +m.id < ?4 limit 1
+    ) as held
     union all
-    select * from (select m.key from {table} as m where m.topic = ?1 and m.key = ?2 and m.state = 'held' limit 1) as own_held
+    select true from {keys} as k where k.topic = ?1 and k.key = ?2 and k.head < ?4
     union all
-    select * from (select k.key from {keys} as k where k.topic = ?1 and k.head is not null limit 1) as any_head
+    select * from (select false from {table} as m where m.topic = ?1 and m.state in ('pending', 'processing') order by m.available_at limit 1) as any_live
     union all
-    select k.key from {keys} as k where k.topic = ?1 and k.key = ?2 and k.head is not null
+    select * from (select false from {table} as m where m.topic = ?1 and m.state = 'held' order by m.key limit 1) as any_held
+    union all
+    select * from (select false from {keys} as k where k.topic = ?1 and k.head is not null limit 1) as any_head
 ) as sample

@@ -1,0 +1,19 @@
+-- Moves the sequence past the table: $1 the distance. Waiting messages that were published
+-- since the sequence started again move with it, so that they follow the older ones. No rollback undoes `setval`, so it runs last.
+with before as materialized (
+    select nextval({seq_literal}) as given
+),
+renumbered as (
+    update {table} as m
+    set seq = m.seq + $1
+    where (m.state in ('pending', 'processing') or m.state = 'held')
+        and m.seq <= (select given from before)
+        and m.created_at > (
+            select max(o.created_at)
+            from {table} as o
+            where (o.state in ('pending', 'processing') or o.state = 'held') and o.seq > (select given from before)
+        )
+    returning m.id
+)
+select setval({seq_literal}, nextval({seq_literal}) + $1)
+where (select count(*) from renumbered) >= 0

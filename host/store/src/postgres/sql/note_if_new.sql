@@ -1,0 +1,6 @@
+-- The last statement needs to know whether the outbox is new.
+do $outboxd_body$
+begin
+    perform set_config('outboxd.is_new', (to_regclass({table_literal}) is null)::text, false);
+end
+$outboxd_body$;

@@ -1,0 +1,184 @@
+//! The guards between environments hold for every command, tenant and plugin.
+
+use std::io::{Read as _, Write as _};
+
+use outboxd_test_support::http::{get, wait_until};
+use outboxd_test_support::receiver::Receiver;
+use outboxd_test_support::sql::{execute, number};
+use outboxd_test_support::stage::{Finished, PATIENCE, Stage};
+use outboxd_test_support::wait_for;
+
+use super::{built_in, with, write};
+
+fn of(stage: &Stage, environment: &str, line: &str) -> Finished {
+    with(stage, &[("OUTBOXD_ENVIRONMENT", environment)], line)
+}
+
+/// Returns the status of a request to the admin address.
+fn status(admin: &str, line: &str, token: &str) -> u16 {
+    let mut stream = std::net::TcpStream::connect(admin).unwrap();
+    write!(stream, "{line} HTTP/1.0\r\nHost: {admin}\r\nAuthorization: Bearer {token}\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n{{}}").unwrap();
+    let mut start = [0; 12];
+    stream.read_exact(&mut start).unwrap();
+    String::from_utf8_lossy(&start[9..]).parse().unwrap()
+}
+
+#[test]
+fn no_command_of_one_environment_changes_anothers_outbox() {
+    let stage = Stage::any();
+    of(&stage, "production", "environment stamp").ok();
+    let id = stage.publish("orders", "1");
+
+    for line in [
+        "migrate",
+        "publish orders --payload 1",
+        "messages discard --topic orders",
+        &format!("messages discard {id}"),
+        "redrive --topic orders",
+        &format!("replay {id}"),
+        "purge",
+        "purge --key k --yes",
+        "pause orders",
+        "keys skip orders k",
+        "endpoints add acme https://acme.example",
+    ] {
+        let error = of(&stage, "staging", line).fails(1);
+        assert!(
+            error.contains("belongs to the environment \"production\"") && error.contains("outboxd.toml:1"),
+            "{line}: {error}"
+        );
+    }
+
+    for line in ["ls", "endpoints list", "environment show", "messages discard --topic orders --dry-run"] {
+        of(&stage, "staging", line).ok();
+    }
+    assert_eq!(number(&stage.database, "select count(*) from outbox where state = 'pending'"), 1);
+    let script = with(&stage, &[("DATABASE_URL", &stage.database)], "messages discard --topic orders");
+    assert!(script.stderr.contains("from DATABASE_URL"), "{}", script.stderr);
+    assert_eq!(stage.show(&id)["reason"], "discarded");
+}
+
+#[test]
+fn adopt_refuses_a_database_that_its_file_does_not_name_or_that_a_relay_delivers_from() {
+    let production = Stage::postgres();
+    write(&production, "orders.toml", &built_in("print", ""));
+    of(&production, "production", "environment stamp").ok();
+    let adopt = "environment adopt --discard-waiting --yes";
+    let variables = [("OUTBOXD_ENVIRONMENT", "staging"), ("DATABASE_URL", &production.database)];
+    assert!(with(&Stage::sqlite(), &variables, adopt).fails(1).contains("again without DATABASE_URL"));
+
+    let relay = production.relay_in(&[("OUTBOXD_ENVIRONMENT", "production")]);
+    production.wait_until(&production.publish("orders", "1"), "delivered");
+    assert!(of(&production, "staging", adopt).fails(1).contains("it may be the original"));
+    production.outboxd(&["migrate", "--table", "copy"]).ok();
+    of(&production, "staging", "environment adopt --yes --table copy").ok();
+
+    relay.terminate();
+    assert!(wait_for(PATIENCE, || of(&production, "staging", adopt).status.success()));
+}
+
+#[test]
+fn an_idle_relay_that_refuses_says_so_and_changes_nothing_until_the_outbox_is_adopted() {
+    let stage = Stage::any();
+    write(&stage, "orders.toml", &built_in("print", ""));
+    let relay = stage.start(&["--admin", "127.0.0.1:0"], &[("OUTBOXD_ENVIRONMENT", "staging")]);
+    let admin = relay.admin();
+
+    of(&stage, "production", "environment stamp").ok();
+
+    wait_until(&admin, "/readyz", "not ready: the outbox belongs to the environment");
+    assert!(get(&admin, "/").contains("This relay delivers nothing"));
+    assert!(get(&admin, "/metrics").contains("outboxd_delivery_stopped 1"));
+    assert_eq!(status(&admin, "POST /api/messages/actions/redrive", "none"), 503);
+    write(&stage, "orders.toml", &built_in("print", "schedule.cron = '* * * * * *'"));
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    let ticks = || number(&stage.database, "select count(*) from outbox");
+    assert_eq!(ticks(), 0);
+    of(&stage, "staging", "environment adopt --yes").ok();
+    wait_until(&admin, "/readyz", "HTTP/1.1 200");
+    assert!(wait_for(PATIENCE, || ticks() > 0));
+}
+
+#[test]
+fn a_tenant_without_a_stamp_follows_its_siblings() {
+    let stage = Stage::postgres();
+    let entry = "table = '{name}.outbox'\ndiscover.query = 'select name from tenants'";
+    std::fs::write(stage.config(), format!("[outboxes.tenants]\ndatabase = {:?}\n{entry}", stage.database)).unwrap();
+    write(&stage, "orders.toml", &built_in("print", ""));
+    execute(&stage.database, "create table tenants (name text)");
+    let sign_up = |name: &str| {
+        execute(&stage.database, &format!("create schema {name}; insert into tenants values ('{name}')"));
+        of(&stage, "production", &format!("migrate --outbox tenants/{name}")).ok();
+    };
+    let late_belongs_to = |name| of(&stage, "", "environment show --outbox tenants/late").ok().contains(name);
+    let lose_stamp = || execute(&stage.database, "delete from late.outbox_control");
+    sign_up("early");
+    of(&stage, "production", "environment stamp --outbox *").ok();
+
+    sign_up("late");
+    assert!(late_belongs_to("production"));
+    lose_stamp();
+    of(&stage, "production", "run --once").ok();
+    assert!(late_belongs_to("production"));
+
+    lose_stamp();
+    of(&stage, "production", "publish orders --payload 1 --outbox tenants/late").ok();
+    of(&stage, "staging", "run --once").fails(1);
+    of(&stage, "staging", "run --once --outbox tenants/late").fails(1);
+    of(&stage, "staging", "pause orders --outbox tenants/late").fails(1);
+    of(&stage, "staging", "environment adopt --outbox * --discard-waiting --yes").ok();
+    assert!(late_belongs_to("staging"));
+    assert_eq!(number(&stage.database, "select count(*) from late.outbox where reason = 'discarded'"), 1);
+}
+
+#[test]
+fn an_unused_override_holds_back_only_a_plugin_that_is_new_to_its_environment() {
+    let stage = Stage::any();
+    let receiver = Receiver::start();
+    stage.configure(&format!("[plugin.old-name]\nsettings.url = '{}'", receiver.url("/staging")));
+    stage.install_webhook(&receiver.url("/production"));
+    let delivers = |environment| {
+        let id = stage.publish("orders", "1");
+        let log = of(&stage, environment, "run --once").stderr;
+        let is_delivered = stage.show(&id)["state"] == "delivered";
+        assert_ne!(log.contains("renamed owner of [plugin.old-name]"), is_delivered, "{log}");
+        execute(&stage.database, "delete from outbox");
+        is_delivered
+    };
+
+    // Like an older version, a relay without an environment keeps no record.
+    assert!(delivers(""));
+    assert!(delivers("production"), "after the upgrade");
+    assert!(!delivers("staging") && !delivers("staging"), "in a copy");
+    write(&stage, "webhook.toml", "broken");
+    assert!(!delivers("staging"), "as the last good version");
+    assert!(delivers("production"));
+    stage.replace_setting("settings.url", "settings.region");
+    assert!(delivers("staging"), "the override is another plugin's");
+}
+
+#[test]
+fn a_deleted_token_is_revoked_and_its_repeats_lock_nobody_out() {
+    let stage = Stage::sqlite();
+    let [admin_token, viewer_token] = ["a", "v"].map(|letter| letter.repeat(32));
+    for (file, text) in [("admin", &*admin_token), ("viewer", &viewer_token), ("key", "signing-key \n")] {
+        std::fs::write(stage.path().join(file), text).unwrap();
+    }
+    stage.replace_setting(
+        "admin = \"off\"",
+        "admin_token.file = 'admin'\nadmin_read_only_token.file = 'viewer'\nsecrets.KEY.file = 'key'",
+    );
+    let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
+    let admin = relay.admin();
+    let read = |token: &str| status(&admin, "GET /api/stats", token);
+    assert!(relay.log().contains("secret \"KEY\" starts or ends with white space"));
+    assert_eq!(read(&viewer_token), 200);
+
+    std::fs::remove_file(stage.path().join("viewer")).unwrap();
+    relay.wait_for_log("admin_read_only_token is revoked");
+
+    assert!((0..20).all(|_| read(&viewer_token) == 401));
+    assert_eq!([read(""), read(&admin_token)], [401, 200]);
+    std::fs::write(stage.path().join("viewer"), &viewer_token).unwrap();
+    assert!(wait_for(PATIENCE, || read(&viewer_token) == 200));
+}

@@ -180,7 +180,7 @@ fn java(shop: &Shop, driver: &str, heading: &str) {
 }
 
 /// Runs the page's command and a migration on an empty database. A relay must then find the table up to date.
-fn migrated_by(file: &str, heading: &str) {
+fn migrated_by(file: &str, heading: &str, environment: &[(&str, &str)]) {
     let python = tool("python");
     let mut shop = Shop::postgres();
     shop.url = tcp_url(shop.proxy.as_ref().expect("a proxy"), &TestPostgres::shared().database());
@@ -193,7 +193,7 @@ fn migrated_by(file: &str, heading: &str) {
     shop.run(shell.env("BINARY", outboxd.get_program()));
     std::fs::write(shop.stage.path().join("page.py"), block(PAGE, heading)).expect("written");
 
-    shop.run(Command::new(python.join("bin/python")).arg(shop.write(file, heading)));
+    shop.run(Command::new(python.join("bin/python")).arg(shop.write(file, heading)).envs(environment.iter().copied()));
 
     let again = shop.stage.outboxd(&["migrate"]).ok();
     assert!(again.contains("up to date"), "{again}");
@@ -202,10 +202,12 @@ fn migrated_by(file: &str, heading: &str) {
 
 #[test]
 fn alembic_holds_the_table() {
-    migrated_by("alembic.py", "Alembic");
+    for mode in ["psycopg", "asyncpg", "sql"] {
+        migrated_by("alembic.py", "Alembic", &[("MODE", mode)]);
+    }
 }
 
 #[test]
 fn django_holds_the_table() {
-    migrated_by("django_migration.py", "Django migrations");
+    migrated_by("django_migration.py", "Django migrations", &[]);
 }

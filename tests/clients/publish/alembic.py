@@ -1,8 +1,12 @@
-"""Runs the migration beside this file as Alembic does: in the transaction that its env.py begins."""
+"""Runs the migration beside this file with Alembic's own env.py. $MODE is psycopg, asyncpg or sql."""
 
+import io
+import os
 import pathlib
+import shutil
 import sys
 
+import psycopg
 from alembic import command
 from alembic.config import Config
 
@@ -17,15 +21,16 @@ def upgrade():
 """)
 (here / "versions" / "0002_outbox.py").write_text((here / "page.py").read_text())
 (here / "versions" / "outbox.sql").write_text((here / "outbox.sql").read_text())
-(here / "env.py").write_text("""
-from alembic import context
-from sqlalchemy import create_engine
-with create_engine(context.config.get_main_option("sqlalchemy.url")).connect() as connection:
-    context.configure(connection=connection)
-    with context.begin_transaction():
-        context.run_migrations()
-""")
-config = Config()
+url = sys.argv[1]
+mode = os.environ["MODE"]
+template = "async" if mode == "asyncpg" else "generic"
+script = io.StringIO()
+config = Config(output_buffer=script)
+shutil.copy(pathlib.Path(config.get_template_directory(), template, "env.py"), here)
 config.set_main_option("script_location", str(here))
-config.set_main_option("sqlalchemy.url", sys.argv[1].replace("postgres://", "postgresql+psycopg://"))
-command.upgrade(config, "head")
+driver = "asyncpg" if mode == "asyncpg" else "psycopg"
+config.set_main_option("sqlalchemy.url", url.replace("postgres://", f"postgresql+{driver}://").partition("?")[0])
+command.upgrade(config, "head", sql=mode == "sql")
+if mode == "sql":
+    with psycopg.connect(url, autocommit=True) as connection:
+        connection.execute(script.getvalue())

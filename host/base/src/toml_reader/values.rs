@@ -133,6 +133,17 @@ impl Reader {
         })
     }
 
+    /// Finds an entry of the table `key` that is `{ env = … }` or `{ file = … }`. Returns its name, and which it is.
+    #[doc(hidden)]
+    pub fn reference_in(&self, key: &str) -> Option<(String, &'static str)> {
+        let Value::Table(table) = &self.node.entries.get(key)?.value else { return None };
+        table.entries.iter().find_map(|(name, entry)| {
+            let Value::Table(inner) = &entry.value else { return None };
+            let source = ["env", "file"].into_iter().find(|source| inner.entries.contains_key(*source))?;
+            Some((name.clone(), source))
+        })
+    }
+
     /// Reads a table of string lists with user-defined keys.
     pub fn lists(&self, key: &str) -> Option<BTreeMap<String, Vec<String>>> {
         self.read(key, "a table of lists of strings", |value| match value {

@@ -154,7 +154,7 @@ pub(super) fn grants(reader: &Reader, ceiling: &Ceiling) -> Grants {
     let secrets = bound.into_iter().map(|(name, names)| {
         let patterns = patterns(reader, "secrets", names);
         for pattern in &patterns {
-            if !hosts.iter().any(|host| host.covers(pattern)) {
+            if !hosts.iter().any(|host| !host.is_everything() && host.covers(pattern)) {
                 reader.error("secrets", format!("{name:?} is bound to {pattern}, which is not in grants.hosts"));
             }
         }
@@ -186,8 +186,11 @@ pub(super) fn http_targets(reader: &Reader, ceiling: &Ceiling) -> (Vec<HostPatte
             reader.error("private_networks", why);
         }
     }
-    let mut hosts = patterns(reader, "hosts", reader.strings("hosts").unwrap_or_default());
-    hosts.retain(|pattern| ceiling.admits_host(pattern).map_err(|why| reader.error("hosts", why)).is_ok());
+    // The error rejects the manifest. The host stays listed, or its secrets and credentials would be reported too.
+    let hosts = patterns(reader, "hosts", reader.strings("hosts").unwrap_or_default());
+    for why in hosts.iter().filter_map(|pattern| ceiling.admits_host(pattern).err()) {
+        reader.error("hosts", why);
+    }
     (hosts, private_networks)
 }
 

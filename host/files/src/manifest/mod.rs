@@ -10,6 +10,7 @@ mod order;
 mod read_secrets;
 mod rollout;
 mod schedules;
+mod settings;
 mod topics;
 
 use std::collections::BTreeMap;
@@ -103,14 +104,9 @@ impl Manifest {
         exact.unwrap_or(name)
     }
 
-    /// Returns a warning for each setting that is probably meant as a key of the manifest. TOML puts an appended key into the
-    /// last table.
+    /// Returns a warning for each setting that is probably a mistake.
     pub fn warnings(&self) -> Vec<String> {
-        let misplaced = ["ordered", "on_dead", "topics", "subscribe", "concurrency", "max_attempts"].into_iter();
-        let warning = |key| {
-            format!("has {key:?} under [settings], where the relay ignores it; move it, unless the handler reads it")
-        };
-        misplaced.filter(|key| self.settings.contains_key(*key)).map(warning).collect()
+        settings::warnings(&self.settings)
     }
 
     /// Returns the manifest key that requires the insert privilege, if there is one.
@@ -166,7 +162,7 @@ impl Manifest {
             reuse: reader.section("instances").integer("reuse", 1..=1_000_000).map_or(1, |number| number as u32),
             rollout: Rollout::read(&reader.section("rollout")),
             batch: None,
-            settings: reader.map("settings").unwrap_or_default(),
+            settings: settings::read(reader),
         };
         dead_letter::read(reader);
         endpoint_options::read(reader);
@@ -333,6 +329,27 @@ mod tests {
         assert_eq!(manifest.profile, Profile::Minimal);
         assert_eq!(manifest.order, Order::ByKey { on_dead: OnDead::Skip });
         assert_eq!(manifest.rollout, Rollout { canary: 0.1, calls: 50, faults: 0.2 });
+    }
+
+    #[test]
+    fn a_host_that_the_sandbox_refuses_is_the_only_error_about_its_secrets_and_credentials() {
+        let grants =
+            ["hosts", "secrets.KEY", "credentials.crm"].map(|key| format!("grants.{key} = ['https://10.9.8.7']"));
+
+        let errors = parse(&grants.join("\n")).unwrap_err();
+
+        assert!(errors.len() == 1 && errors[0].contains("is not a public address"), "{errors:#?}");
+    }
+
+    #[test]
+    fn a_setting_that_names_a_variable_is_pointed_to_the_overrides() {
+        for value in ["{ env = 'URL' }", "{ file = 'url' }"] {
+            let errors = parse(&format!("settings.url = {value}")).unwrap_err();
+            assert!(errors.len() == 1 && errors[0].contains("[plugin.NAME] of outboxd.toml"), "{errors:#?}");
+        }
+        for (value, count) in [("${URL}/a", 1), ("${URL:-a}", 1), ("$SHOP_URL", 1), ("${total}", 0), ("$5 or $US", 0)] {
+            assert_eq!(parse(&format!("settings.url = '{value}'")).unwrap().warnings().len(), count, "{value}");
+        }
     }
 
     #[test]

@@ -1,0 +1,42 @@
+//! Parses `[settings]`, and finds the entries that won't do what their author expects.
+
+use std::collections::BTreeMap;
+
+use outboxd_base::toml_reader::Reader;
+
+/// Keys of the manifest. TOML puts an appended key into the last table, which is usually `[settings]`.
+const MISPLACED: [&str; 6] = ["ordered", "on_dead", "topics", "subscribe", "concurrency", "max_attempts"];
+
+pub(super) fn read(reader: &Reader) -> BTreeMap<String, String> {
+    if let Some((name, source)) = reader.reference_in("settings") {
+        reader.skip("settings");
+        reader.error("settings", format!("a manifest cannot read variables or files; {}", advice(&name, source, "…")));
+        return BTreeMap::new();
+    }
+    reader.map("settings").unwrap_or_default()
+}
+
+pub(super) fn warnings(settings: &BTreeMap<String, String>) -> Vec<String> {
+    let misplaced = MISPLACED.into_iter().filter(|key| settings.contains_key(*key)).map(|key| {
+        format!("has {key:?} under [settings], where the relay ignores it; move it, unless the handler reads it")
+    });
+    let unexpanded = settings.iter().filter_map(|(name, value)| {
+        let variable = variable_in(value)?;
+        Some(format!("has ${variable} in a setting, where it is not expanded; {}", advice(name, "env", variable)))
+    });
+    misplaced.chain(unexpanded).collect()
+}
+
+fn advice(name: &str, source: &str, value: &str) -> String {
+    format!("write settings.{} = {{ {source} = {value:?} }} under [plugin.NAME] of outboxd.toml", name.escape_debug())
+}
+
+/// Finds `${NAME}`, or a leading `$NAME`. Only capitals count, since a template writes a price as `${total}`.
+fn variable_in(value: &str) -> Option<&str> {
+    let braced = value.split("${").skip(1).filter_map(|rest| rest.split(['}', ':']).next());
+    let bare = value.strip_prefix('$').and_then(|rest| rest.split('/').next());
+    braced.chain(bare).find(|name| {
+        name.starts_with(|first: char| first.is_ascii_uppercase())
+            && name.bytes().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'))
+    })
+}

@@ -162,10 +162,10 @@ test('a package sees no stand-in for a function that it tests for, and gets undi
 
 test("one package's test for a function does not keep another from loading, or from using a secret key", async () => {
   const source = `const crypto = require('crypto'), { promisify } = require('util');
-    module.exports = { sign: Math.sign || (() => 0), signs: promisify(crypto.sign), hasKeys: typeof crypto.createPublicKey === 'function' };`;
+    module.exports = { sign: Math.sign || (() => 0), signs: promisify(crypto.sign.bind(crypto)), hasKeys: typeof crypto.createPublicKey === 'function' };`;
   await assertValues(
     {
-      'old.signs()': 'the function that was passed to promisify is not available in an outboxd plugin',
+      'old.signs()': 'crypto.sign is not available in an outboxd plugin',
       'old.hasKeys': true,
     },
     { imports: "import old from './lib/index.js';", files: library(source) },

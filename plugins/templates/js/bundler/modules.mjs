@@ -100,7 +100,8 @@ export const modules = (code) => ({
     // CommonJS serves `require`, default imports and named imports alike.
     build.onLoad({ filter: /./, namespace: 'node' }, ({ path }) => {
       const exports = SUPPORTED[path] ?? PARTS[path] ?? '{}';
-      const missing = functionsOf(path).filter((name) => !(path in SUPPORTED && isTested(name, code)));
+      const tested = path in SUPPORTED ? testedFunctions(path, code) : [];
+      const missing = functionsOf(path).filter((name) => !tested.includes(name));
       const args = `${JSON.stringify(path)}, ${exports}, ${JSON.stringify(missing)}`;
       return { contents: `module.exports = require('./node/unsupported.ts').complete(${args});`, resolveDir: BUNDLER };
     });
@@ -112,13 +113,23 @@ export const modules = (code) => ({
 });
 
 /**
- * Returns whether the code tests for a function before it uses it. A stand-in that throws would pass that test.
- * @param {string} name
+ * Returns the functions of a module that the code tests for before it uses them. A stand-in that throws would pass that test.
+ * @param {string} module
  * @param {string} code without comments and spaces
+ * @returns {string[]}
  */
-function isTested(name, code) {
-  const tests = `typeof [\\w$.]+\\.${name}\\b|\\.${name}(\\?|&&|\\|\\|)|(if\\(|!)[\\w$.]+\\.${name}\\)|"${name}" ?in\\b`;
-  return (code.includes(`.${name}`) || code.includes(`"${name}"`)) && /^[a-z]/.test(name) && new RegExp(tests).test(code);
+function testedFunctions(module, code) {
+  const found = (pattern) => Array.from(code.matchAll(new RegExp(pattern, 'g')), (match) => match.slice(1).find(Boolean));
+  const [loader] = found(`\\b(require_\\w+)=__commonJS\\(\\{"node:${module}"`);
+  if (!loader) return [];
+  const variables = found(`(?<![\\w$])([\\w$]+)=(?:[\\w$.]*\\()*${loader}\\(\\)`).map((name) => name.replaceAll('$', '\\$'));
+  // A module that is passed on usually keeps its name.
+  const object = `(?<![\\w$])(?:${[...variables, `${loader}\\(\\)`, `${module}\\d*`].join('|')})(?:\\.default)?`;
+  const member = `${object}\\??\\.([a-z]\\w*)`;
+  const owner = '(?:[\\w$]+\\.)*';
+  return found(
+    `typeof ${owner}${member}|${member}(?:\\?|&&|\\|\\|)|(?:if\\(|!|&&)${owner}${member}\\)|"([a-z]\\w*)" ?in ${object}(?![\\w$])`,
+  );
 }
 
 // Loading a deprecated module in functionsOf prints a warning.

@@ -54,7 +54,7 @@ impl Write for Fnv1a {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CallDetails {
     pub contacts: Contacts,
-    /// The handler's last log lines, redacted. Only a call that failed has them.
+    /// The handler's last log lines, redacted. A call that succeeded has at most a warning.
     pub log: Option<String>,
 }
 

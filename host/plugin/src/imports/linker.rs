@@ -1,9 +1,9 @@
 //! Adds every host interface to a linker.
 
-use wasmtime::component::Linker;
+use wasmtime::component::{HasSelf, Linker};
 use wasmtime::{Engine, StoreContextMut};
-use wasmtime_wasi_config::WasiConfig;
 
+use super::settings::bindings::wasi::config::store;
 use super::{clocks, sockets};
 use crate::manifest::Profile;
 use crate::runtime::bindings::HostSide;
@@ -25,8 +25,8 @@ pub(crate) fn linker(engine: &Engine, profile: Profile) -> wasmtime::Result<Link
     }
     clocks::add_to_linker(&mut linker, |state: &mut CallState| &mut state.wall_clock)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
-    wasmtime_wasi_config::add_to_linker(&mut linker, |state: &mut CallState| WasiConfig::from(&*state.settings))?;
-    HostSide::add_to_linker::<_, wasmtime::component::HasSelf<_>>(&mut linker, |state: &mut CallState| state)?;
+    store::add_to_linker::<_, HasSelf<_>>(&mut linker, |state: &mut CallState| state)?;
+    HostSide::add_to_linker::<_, HasSelf<_>>(&mut linker, |state: &mut CallState| state)?;
     let mut code = linker.instance("outboxd:script/code@1.0.0")?;
     code.func_wrap("get", |store: StoreContextMut<'_, CallState>, (): ()| Ok((store.data().script.clone(),)))?;
     Ok(linker)

@@ -1,8 +1,13 @@
 //! The interface `wasi:logging`.
 
+use outboxd_core::one_line;
+
 use crate::runtime::bindings::wasi::logging::logging;
 use crate::runtime::call_state::CallState;
 use crate::runtime::output::Level;
+
+/// A longer diagnostic is an ordinary log entry, which counts toward the limits on output.
+const DIAGNOSTIC_BYTES_MAX: usize = 1 << 10;
 
 impl logging::Host for CallState {
     fn log(&mut self, level: logging::Level, context: String, message: String) -> wasmtime::Result<()> {
@@ -13,7 +18,13 @@ impl logging::Host for CallState {
             logging::Level::Warn => Level::Warn,
             logging::Level::Error | logging::Level::Critical => Level::Error,
         };
-        self.output.log(level, &context, &message);
+        let is_short = message.len() <= DIAGNOSTIC_BYTES_MAX;
+        let redacted = || one_line(&self.call.egress.redactor().redact(&message), DIAGNOSTIC_BYTES_MAX);
+        match context.as_str() {
+            "outboxd:warning" if is_short => _ = self.call.diagnostics.warning.get_or_insert_with(redacted),
+            "outboxd:place" if is_short => self.call.diagnostics.place = Some(redacted()),
+            _ => self.output.log(level, &context, &message),
+        }
         Ok(())
     }
 }

@@ -31,6 +31,10 @@ impl Signing {
     pub(crate) fn new(granted: GrantedSecrets) -> Signing {
         Signing { granted, signatures_left: SIGNATURES_MAX }
     }
+
+    pub(super) fn granted_names(&self) -> &[String] {
+        &self.granted.names
+    }
 }
 
 impl Host for CallState {

@@ -36,8 +36,10 @@ pub(crate) struct Report {
     pub(crate) http_status: Option<u16>,
     pub(crate) response_excerpt: Option<String>,
     pub(crate) clues: Option<Box<outboxd_core::Clues>>,
-    /// The last lines that a call has logged, unless it succeeded.
+    /// The last lines that a call has logged, or only its warning if it succeeded.
     pub(crate) log: Option<String>,
+    /// A likely mistake of the handler, such as an ignored error response.
+    pub(crate) warning: Option<String>,
     pub(crate) pause_key: Option<Duration>,
     pub(crate) target: Target,
     pub(crate) contacts: Contacts,
@@ -267,12 +269,19 @@ pub(super) fn report(
     }
     let unredacted = verdict.outcome.clone();
     call.egress.redact(&mut verdict.outcome);
+    let warning = call.diagnostics.warning.as_ref().map(|text| call.egress.redactor().redact(text));
+    if let (Some(claim), Some(warning)) = (&call.claim, &warning) {
+        code.warn_once(claim, warning);
+    }
+    let warning = warning.map(|text| format!("warning: {text}"));
+    // A batch call has the outcome of each message too.
+    let may_have_failed = verdict.outcome != Outcome::Success || call.batch.is_some();
     Report {
         published: if verdict.outcome == Outcome::Success { drafts } else { Vec::new() },
         saved: checkpoint.last.map(|checkpoint| checkpoint.bytes),
         clues: call.egress.clues(&verdict.outcome),
-        // A batch call has the outcome of each message too.
-        log: (verdict.outcome != Outcome::Success || call.batch.is_some()).then(|| state.output.last_lines()).flatten(),
+        log: if may_have_failed { state.output.last_lines() } else { warning.clone() },
+        warning,
         verdict,
         unredacted,
         http_status,
@@ -300,6 +309,7 @@ pub(super) fn observe(state: &CallState, has_saved: bool, allowed: Duration) -> 
         message_is_to_blame: call.egress.message_is_to_blame(),
         has_asked: call.egress.has_asked() || call.context.pause_key.is_some() || has_saved,
         failure: call.egress.failure(),
+        place: call.diagnostics.place.clone(),
         tail: state.output.tail(),
         allowed,
     }

@@ -1,5 +1,6 @@
 //! The host's side of an instance and of its current call.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -12,7 +13,6 @@ use tokio_util::sync::CancellationToken;
 use wasmtime::component::ResourceTable;
 use wasmtime::{StoreContextMut, UpdateDeadline};
 use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
-use wasmtime_wasi_config::WasiConfigVariables;
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 use super::bindings::outboxd::plugin::http::Response;
@@ -26,6 +26,7 @@ use crate::imports::checkpoint::CallCheckpoint;
 use crate::imports::clocks::{CoarseMonotonicClock, CoarseWallClock};
 use crate::imports::context::Context;
 use crate::imports::current_call::CurrentCall;
+use crate::imports::diagnostics::Diagnostics;
 use crate::imports::outbox::{FollowUps, PublishGrant};
 use crate::imports::requests::Requests;
 use crate::imports::secrets::{GrantedSecrets, Signing};
@@ -47,7 +48,7 @@ pub(crate) struct CallSetup {
     pub(crate) reuse: Reuse,
     /// The size of a full batch, or zero without batches.
     pub(crate) batch_bytes: u64,
-    pub(crate) settings: Arc<WasiConfigVariables>,
+    pub(crate) settings: Arc<BTreeMap<String, String>>,
     /// In a test case, the time since the epoch at which an instance's clock starts.
     pub(crate) clock_start: Option<std::time::Duration>,
     pub(crate) secrets: GrantedSecrets,
@@ -83,7 +84,7 @@ pub(crate) struct CallState {
     pub(crate) call: Call,
     table: ResourceTable,
     pub(crate) limiter: StoreLimiter,
-    pub(crate) settings: Arc<WasiConfigVariables>,
+    pub(crate) settings: Arc<BTreeMap<String, String>>,
     pub(crate) script: Arc<[u8]>,
     pub(crate) output: GuestOutput,
     pub(crate) host_call: HostCall,
@@ -103,6 +104,7 @@ pub(crate) struct Call {
     pub(crate) interrupted: Option<Interrupt>,
     pub(crate) egress: CallEgress,
     pub(crate) context: Context,
+    pub(crate) diagnostics: Diagnostics,
     pub(crate) follow_ups: FollowUps,
     pub(crate) signing: Signing,
     pub(crate) send_ids: SendIds,
@@ -155,6 +157,7 @@ impl Call {
             bounds,
             interrupted: None,
             context: Context::new(setup.max_attempts, outbox, CallCheckpoint::new(checkpoints)),
+            diagnostics: Diagnostics::new(setup.limits.cpu),
             follow_ups: FollowUps::new(setup.publish.clone()),
             signing: Signing::new(setup.secrets.clone()),
             send_ids: SendIds::default(),
@@ -185,10 +188,10 @@ pub(crate) enum Interrupt {
 
 impl CallBounds {
     /// Runs at each tick while the guest computes.
-    fn must_stop(&self) -> Option<Interrupt> {
+    fn must_stop(&self, diagnostics: &Diagnostics) -> Option<Interrupt> {
         if self.stop.is_cancelled() {
             Some(Interrupt::Stop)
-        } else if self.cpu.is_spent() {
+        } else if self.cpu.is_spent() && !diagnostics.awaits_place(&self.cpu) {
             Some(Interrupt::Cpu)
         } else if Instant::now() >= self.deadline {
             Some(Interrupt::Deadline)
@@ -252,8 +255,11 @@ impl CallState {
     /// Decides at each epoch tick whether the guest continues.
     pub(crate) fn on_tick(mut store: StoreContextMut<'_, CallState>) -> wasmtime::Result<UpdateDeadline> {
         let state = store.data_mut();
-        state.call.interrupted =
-            state.call.bounds.must_stop().or_else(|| state.buffers_too_much().then_some(Interrupt::Buffers));
+        state.call.interrupted = state
+            .call
+            .bounds
+            .must_stop(&state.call.diagnostics)
+            .or_else(|| state.buffers_too_much().then_some(Interrupt::Buffers));
         Ok(match state.call.interrupted {
             Some(_) => UpdateDeadline::Interrupt,
             None => {

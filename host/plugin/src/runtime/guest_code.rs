@@ -21,7 +21,7 @@ use super::shared::Sandbox;
 use crate::compile::{check_world, error_chain, memory_at_start};
 use crate::imports::outbox::PublishGrant;
 use crate::imports::secrets::GrantedSecrets;
-use crate::limits::{MEMORIES_MAX, TABLE_ELEMENTS_MAX, TABLES_MAX};
+use crate::limits::{Limits, MEMORIES_MAX, TABLE_ELEMENTS_MAX, TABLES_MAX};
 use crate::manifest::Manifest;
 
 /// The code of a plugin version, ready to be called: compiled, linked, and with its grants.
@@ -39,6 +39,8 @@ pub(crate) struct GuestCode {
     pub(crate) is_noisy: AtomicBool,
     /// The kinds of failure whose backtrace was logged.
     logged: Mutex<BTreeSet<String>>,
+    /// The warnings of its SDK that were logged.
+    warned: Mutex<BTreeSet<String>>,
     key_history: Mutex<KeyHistory>,
 }
 
@@ -48,6 +50,10 @@ const KINDS_MAX: usize = 20;
 
 /// The allowance for what a handler adds to each message of a batch, such as an ID and a destination.
 const BATCH_ENTRY_BYTES: usize = 1 << 10;
+
+/// The export that marks the JavaScript engine.
+pub(super) const ENGINE: &str = "outboxd:script/engine@1.0.0";
+const ENGINE_MEMORY_BYTES_MIN: u64 = 3 << 20;
 
 impl GuestCode {
     /// Links a compiled component, which gets `script` as its code. Every mistake in it is found here, before it gets a message.
@@ -60,21 +66,21 @@ impl GuestCode {
         manifest: &Manifest,
     ) -> Result<GuestCode, String> {
         check_world(&component)?;
-        check_resources(&component, manifest)?;
+        let limits = limits_for(&component, script, &manifest.limits);
+        check_resources(&component, &limits)?;
         let code = sandbox.linker(manifest.profile).instantiate_pre(&component).and_then(HostSidePre::new).map_err(
             |error| format!("it imports something that this relay does not provide: {}", error_chain(&error)),
         )?;
         let batch = BatchHandler::find(sandbox, &component, manifest)?;
-        let settings = manifest.settings.iter().map(|(key, value)| (key.clone(), value.clone()));
         let names = manifest.grants.secrets.keys().cloned().collect();
         let setup = CallSetup {
             plugin: name.into(),
             script: script.into(),
-            limits: manifest.limits.clone(),
+            limits,
             max_attempts: manifest.retry.max_attempts,
             reuse: Reuse::AsAsked(manifest.reuse),
             batch_bytes: manifest.batch.map_or(0, |batch| (batch.bytes + batch.count * BATCH_ENTRY_BYTES) as u64),
-            settings: Arc::new(settings.collect()),
+            settings: Arc::new(manifest.settings.clone()),
             secrets: GrantedSecrets { names, readable: Arc::default(), all: sandbox.secrets.clone() },
             gateway: sandbox.gateway(manifest, sandbox.secrets.clone()),
             clock_start: None,
@@ -86,8 +92,19 @@ impl GuestCode {
             subscriptions: manifest.subscriptions.clone(),
             topics: manifest.topics.clone(),
         };
-        let (idle, is_noisy, logged, key_history) = Default::default();
-        Ok(GuestCode { digest: digest.into(), setup, code, component, idle, batch, is_noisy, logged, key_history })
+        let (idle, is_noisy, logged, warned, key_history) = Default::default();
+        Ok(GuestCode {
+            digest: digest.into(),
+            setup,
+            code,
+            component,
+            idle,
+            batch,
+            is_noisy,
+            logged,
+            warned,
+            key_history,
+        })
     }
 
     /// Links the same code with another manifest and other secrets, for calls that send nothing.
@@ -112,6 +129,15 @@ impl GuestCode {
         }
     }
 
+    /// Logs a warning about the handler, unless this version already has.
+    pub(crate) fn warn_once(&self, claim: &Claim, warning: &str) {
+        let mut warned = self.warned.lock();
+        if warned.len() < KINDS_MAX && warned.insert(warning.into()) {
+            let plugin = &self.setup.plugin;
+            tracing::warn!(%plugin, message.id = %claim.message.id, "plugin {plugin}: {warning}");
+        }
+    }
+
     /// Logs the backtrace of a failure, once for each kind.
     pub(crate) fn log_backtrace_once(&self, error: &wasmtime::Error) {
         let Some(backtrace) = error.downcast_ref::<WasmBacktrace>() else { return };
@@ -125,16 +151,24 @@ impl GuestCode {
     }
 }
 
+/// Returns the limits for a component that runs `script`. Earlier engines fit into 2 MiB, and a source file with that
+/// limit must keep running after an upgrade.
+fn limits_for(component: &Component, script: &[u8], limits: &Limits) -> Limits {
+    let runs_in_engine = !script.is_empty() && component.get_export_index(None, ENGINE).is_some();
+    let memory = if runs_in_engine { limits.memory.max(ENGINE_MEMORY_BYTES_MIN) } else { limits.memory };
+    Limits { memory, ..limits.clone() }
+}
+
 /// Checks that an instance can start within its limits and the pool: an error now is better than one at the first
 /// message.
-fn check_resources(component: &Component, manifest: &Manifest) -> Result<(), String> {
+fn check_resources(component: &Component, limits: &Limits) -> Result<(), String> {
     let Some(needs) = component.resources_required() else { return Ok(()) };
     let largest = memory_at_start(component);
-    if largest > manifest.limits.memory {
+    if largest > limits.memory {
         return Err(format!(
             "it starts with {} MiB of memory, more than its limit of {} MiB; raise limits.memory in its manifest",
             largest.div_ceil(1 << 20),
-            manifest.limits.memory >> 20
+            limits.memory >> 20
         ));
     }
     if needs.max_initial_table_size.unwrap_or(0) > TABLE_ELEMENTS_MAX as u64 {

@@ -17,7 +17,7 @@ use wasmtime::component::{Component, Instance, Val};
 use self::bindings::Script;
 use self::bindings::exports::outboxd::script::engine::{Problem, Rejection};
 use super::call_state::CallState;
-use super::guest_code::GuestCode;
+use super::guest_code::{ENGINE, GuestCode};
 use super::shared::Sandbox;
 use crate::limits::{Limits, MEMORY_BYTES_MAX};
 use crate::manifest::{Ceiling, Manifest};
@@ -29,7 +29,6 @@ mod bindings {
 /// The error for a source that is not a plugin.
 pub(crate) const NO_HANDLER: &str = "it does not export a handler; write \"export function handle(message) { … }\"";
 
-const ENGINE: &str = "outboxd:script/engine@1.0.0";
 /// The functions that Wizer adds to a component to expose its memories and globals.
 const ACCESSORS: &str = "wasmtime:wizer/access";
 /// The limit for compiling a source, and for the top level of a bundle.

@@ -43,6 +43,8 @@ pub(crate) struct Observations {
     pub(crate) message_is_to_blame: bool,
     /// The last network error.
     pub(crate) failure: Option<String>,
+    /// The file and line at which an interpreter last reported itself.
+    pub(crate) place: Option<String>,
     /// The last lines of stderr.
     pub(crate) tail: String,
     /// The time that the call was allowed to take.
@@ -127,11 +129,15 @@ fn failed(error: &wasmtime::Error, seen: &Observations, limits: &Limits) -> Verd
                 let what = format!("holds more than {limit} MiB of headers and requests that it does not send");
                 plugin_fault(Reason::Memory, seen, format!("{what}{}", failed_function(error)))
             }
-            Some(Interrupt::Cpu) | None => plugin_fault(
-                Reason::Cpu,
-                seen,
-                format!("spent its CPU budget of {} (limits.cpu){}", human(limits.cpu), failed_function(error)),
-            ),
+            Some(Interrupt::Cpu) | None => {
+                let advice = |place| format!(", last seen at {place}; end the loop, or raise the limit");
+                let place = seen.place.as_ref().map_or_else(|| failed_function(error), advice);
+                plugin_fault(
+                    Reason::Cpu,
+                    seen,
+                    format!("spent its CPU budget of {} (limits.cpu){place}", human(limits.cpu)),
+                )
+            }
         };
     }
     if let Some(halt) = error.downcast_ref::<Halt>() {

@@ -221,8 +221,12 @@ impl Member {
             retry_after: call.retry_after,
             ..Handled::new(version.record(verdict, call, &self.claim, &self.past))
         };
-        // The log of a larger batch is about other messages too, which may be another tenant's.
-        let details = CallDetails { contacts: call.contacts.clone(), log: call.log.clone().filter(|_| count == 1) };
+        let log = match handled.outcome {
+            Outcome::Success => call.warning.clone(),
+            // The log of a larger batch is about other messages too, which may be another tenant's.
+            _ => call.log.clone().filter(|_| count == 1),
+        };
+        let details = CallDetails { contacts: call.contacts.clone(), log };
         self.respond(Called { handled, evidence, details });
     }
 

@@ -231,7 +231,7 @@ impl Attempts {
             }
             _ => Vec::new(),
         };
-        let log = called.and_then(|(_, details)| details.log).filter(|_| transition != Transition::Delivered);
+        let log = called.and_then(|(_, details)| details.log);
         let note = Some(Note { wait, events, log }).filter(|note| *note != Note::default());
         let record = AttemptRecord {
             attempt,

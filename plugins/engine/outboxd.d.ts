@@ -27,6 +27,15 @@ declare module 'outboxd' {
     retryAfterMs?: number;
   }
 
+  /** What `get`, `post` and `request` return. */
+  export interface HttpResponse extends Answer {
+    /** Whether the status is 200 to 299. */
+    readonly ok: boolean;
+    /** Parses the body. Retries the message if it is not JSON. */
+    // biome-ignore lint/suspicious/noExplicitAny: like JSON.parse, since the handler knows what it reads
+    json(): any;
+  }
+
   export type Headers = Record<string, string>;
 
   /** What `retry` and `cancel` return. Throw it. */
@@ -98,7 +107,7 @@ declare module 'outboxd' {
   /** Returns the name of the message's outbox, such as `tenants/acme`, or `undefined` if the relay has a single `database`. */
   export function outboxName(): string | undefined;
   /** Writes a line to the relay's log. */
-  export function log(text: unknown): void;
+  export function log(text: unknown, ...values: unknown[]): void;
   /** Returns a random UUID. */
   export function uuid(): string;
   /**
@@ -107,14 +116,14 @@ declare module 'outboxd' {
    */
   export function idempotencyKey(name: string, message?: Message): string;
 
-  export function get(url: string | URL, headers?: Headers): Answer;
+  export function get(url: string | URL, headers?: Headers): HttpResponse;
   /** POSTs a value as JSON. A `Uint8Array`, such as `message.payload`, is sent unchanged. Use `fetch` for forms and blobs. */
-  export function post(url: string | URL, value: unknown, headers?: Headers): Answer;
+  export function post(url: string | URL, value: unknown, headers?: Headers): HttpResponse;
   /**
    * Sends a request and returns the response, whatever its status. Retries the message if there is no response. Unless you set
    * `idempotency-key`, a message's first request carries its ID, and the next ones ID-2 and ID-3.
    */
-  export function request(method: string, url: string | URL, headers?: Headers, body?: string | Uint8Array): Answer;
+  export function request(method: string, url: string | URL, headers?: Headers, body?: string | Uint8Array): HttpResponse;
 
   /**
    * Sends a message and waits for the broker's confirmation. Strings and bytes are sent unchanged, `null` is a Kafka tombstone, and
@@ -133,6 +142,112 @@ declare module 'outboxd' {
   /** Returns the message's latest checkpoint, or `undefined`. Call it before the first request. */
   // biome-ignore lint/suspicious/noExplicitAny: like JSON.parse, since the handler knows what it saved
   export function saved<T = any>(): T | undefined;
+}
+
+/** Runs a handler in Node.js with a fake host. Importing it cuts the test file off from the network. */
+declare module 'outboxd/testing' {
+  import type { Headers } from 'outboxd';
+
+  // biome-ignore lint/suspicious/noExplicitAny: like JSON.parse, since the test knows what it expects
+  type Json = any;
+  type Handler = (message: never) => unknown;
+
+  export interface TestMessage {
+    /** Bytes are passed unchanged, and so is a string with a `contentType`. Anything else is passed as JSON. */
+    payload?: unknown;
+    id?: string;
+    topic?: string;
+    key?: string;
+    headers?: Headers;
+    contentType?: string;
+    attempt?: number;
+    createdAtMs?: number;
+  }
+
+  export interface Reply {
+    /** Defaults to 200. */
+    status?: number;
+    headers?: Headers;
+    /** Strings and bytes are returned unchanged, and anything else as JSON. */
+    body?: unknown;
+    error?: 'dns' | 'connect' | 'tls' | 'timeout';
+  }
+
+  export interface Given {
+    message?: TestMessage;
+    /** For `handleBatch`. */
+    messages?: TestMessage[];
+    settings?: Record<string, string>;
+    /** The granted secrets, with their values for `readSecret` and signatures. Requests keep `{{secret:NAME}}`. */
+    secrets?: Record<string, string>;
+    /** One for each request. Further requests fail to connect. */
+    replies?: Reply[];
+    /** One for each broker message. Further messages are confirmed. */
+    confirms?: { error?: 'denied' | 'refused' | 'unavailable' | 'unknown' }[];
+    /** The checkpoint of an earlier attempt. */
+    saved?: unknown;
+  }
+
+  export interface Verdict {
+    outcome: 'success' | 'retry' | 'cancel' | 'fault';
+    error?: string;
+    afterMs?: number;
+  }
+
+  /** Bodies are parsed if they are JSON, and otherwise strings or bytes. In a batch, the verdict is that of the first failure. */
+  export interface Delivery extends Verdict {
+    outcomes: Verdict[];
+    requests: { method: string; url: string; headers: Headers; body: Json }[];
+    sends: { broker: string; destination: string; key?: string; id?: string; headers: Headers; body: Json }[];
+    /** Empty unless the message was delivered. */
+    published: { topic: string; key?: string; payload: Json; headers: Headers; delayMs: number }[];
+    saved: Json;
+    logs: string[];
+    warnings: string[];
+  }
+
+  /** Makes one attempt. If the handler's top level reads settings, pass `import('./orders.ts')` instead of the function. */
+  export function deliver(
+    handler: Handler | Promise<{ handle?: Handler; handleBatch?: Handler }>,
+    given?: Given,
+  ): Promise<Delivery>;
+}
+
+// These merge with the types of Node.js, if a project has them.
+declare namespace NodeJS {
+  interface ProcessEnv {
+    [name: string]: string | undefined;
+  }
+  interface Process {
+    /** The plugin's settings, and the placeholders of its secrets. */
+    env: ProcessEnv;
+  }
+}
+declare var process: NodeJS.Process;
+
+declare module '*.txt' {
+  const text: string;
+  export default text;
+}
+declare module '*.html' {
+  const text: string;
+  export default text;
+}
+declare module '*.md' {
+  const text: string;
+  export default text;
+}
+declare module '*.csv' {
+  const text: string;
+  export default text;
+}
+declare module '*.sql' {
+  const text: string;
+  export default text;
+}
+declare module '*.xml' {
+  const text: string;
+  export default text;
 }
 
 // The interfaces of the plugin contract, for what `outboxd` does not cover.

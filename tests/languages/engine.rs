@@ -52,6 +52,14 @@ fn large_collections_of_numbers_and_short_strings_fit_into_the_cpu_limit() {
 }
 
 #[test]
+fn a_source_file_runs_with_the_smallest_memory_limit_of_earlier_releases() {
+    let stage = install("orders.js", "export function handle() {}", "");
+    std::fs::write(stage.plugins().join("orders.toml"), "limits.memory = '2MiB'").expect("written");
+
+    assert_eq!(invoke(&stage, "orders.js", ""), "success: ");
+}
+
+#[test]
 fn typescript_behaves_as_with_tsc() {
     let stage = install("orders.ts", include_str!("engine/types.ts"), "");
 
@@ -193,6 +201,46 @@ fn an_interval_that_is_left_running_is_reported_unless_it_has_no_ref() {
 }
 
 #[test]
+fn an_ignored_error_response_is_logged_once_and_marks_each_delivered_attempt() {
+    for (export, batch) in [("handle", ""), ("handleBatch", "[batch]\ncount = 2")] {
+        let target = Receiver::start();
+        target.answer(|_| Answer::status(503));
+        let source =
+            format!("export async function {export}() {{ console.log('chatter'); await fetch(process.env.url); }}");
+        let stage = install("orders.js", &source, &target.url("/confidential"));
+        let manifest = stage.plugins().join("orders.toml");
+        std::fs::write(&manifest, std::fs::read_to_string(&manifest).expect("read") + batch).expect("written");
+        let ids = [(); 3].map(|()| stage.publish("orders", "{}"));
+
+        let log = stage.outboxd(&["run", "--once"]).stderr;
+
+        let warning = format!("the handler ignored HTTP 503 from {}, so", target.address());
+        assert_eq!(log.matches(&warning).count(), 1, "{log}");
+        for id in ids {
+            stage.wait_until(&id, "delivered");
+            let shown = stage.outboxd(&["messages", "show", &id]).ok();
+            assert!(shown.contains(&warning) && !shown.contains("chatter"), "{shown}");
+        }
+    }
+}
+
+#[test]
+fn an_imported_json_file_is_part_of_the_digest_and_must_be_valid() {
+    let stage = install("orders.ts", "import rates from './rates.json'; export function handle() { rates; }", "");
+    let write = |text: &str| std::fs::write(stage.plugins().join("rates.json"), text).expect("written");
+    assert!(invoke(&stage, "orders.ts", "").contains("cannot import \"./rates.json\": there is no such file"));
+
+    let digests = ["[19]", "[20"].map(|text| {
+        write(text);
+        outboxd::plugin::read_one(&stage.plugins().join("orders.ts")).expect("read").1.digest
+    });
+
+    assert_ne!(digests[0], digests[1]);
+    let error = invoke(&stage, "orders.ts", "");
+    assert!(error.contains("rates.json:") && error.contains("line 1 column 4"), "{error}");
+}
+
+#[test]
 fn post_sends_bytes_unchanged() {
     let target = Receiver::start();
 
@@ -215,7 +263,8 @@ fn mistakes_and_unsupported_calls_are_faults_that_name_their_line() {
     for (action, words) in [
         ("fail-in-a-microtask", "SyntaxError"),
         ("circular-cause", "Error: circular"),
-        ("time-zone", "toLocaleDateString with a locale or options needs Intl"),
+        ("time-zone", "Invalid time zone specified: Asia/Atlantis"),
+        ("date-locale", "a date with the locale \"de-DE\" needs a project"),
         ("locale", "toLocaleString with a locale or options needs Intl"),
         ("intl", "Intl is not defined: the engine does not have it"),
         ("latin-1", "TextDecoder supports only UTF-8"),
@@ -240,10 +289,10 @@ fn mistakes_and_unsupported_calls_are_faults_that_name_their_line() {
 }
 
 #[test]
-fn a_snapshot_keeps_no_random_state_and_maps_its_stack_traces() {
+fn a_snapshot_keeps_no_random_state_or_missing_variable_and_maps_its_stack_traces() {
     // One line that comes from line 3 of a library, and from `export` on, from line 7 of the handler.
     let bundle = "const a=Math.random();function b(){throw Error(Math.random()+' '+crypto.randomUUID())}\
-                  export function handle(){b()}";
+                  export function handle(){b()}const c=process.env.REGION";
     let map =
         json!({ "version": 3, "sources": ["node_modules/b/index.js", "src/orders.ts"], "mappings": "AAEA,sFCIA" });
     let stage = install("bundle.txt", "", "");
@@ -256,4 +305,8 @@ fn a_snapshot_keeps_no_random_state_and_maps_its_stack_traces() {
     let [first, second] = results.each_ref().map(|result| result.split_whitespace().collect::<Vec<_>>());
     assert!(first[2] != second[2] && first[3] != second[3], "{results:?}");
     assert_eq!(first[4..7], ["at", "handle", "(src/orders.ts:7)"], "{results:?}");
+    std::fs::write(stage.plugins().join("orders.toml"), "settings.REGION = 'eu'").expect("written");
+    let result = invoke(&stage, "orders.wasm", "");
+    assert!(result.starts_with("fault: process.env.REGION was read at the top level"), "{result}");
+    assert!(result.ends_with("src/orders.ts:7"), "{result}");
 }

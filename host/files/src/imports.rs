@@ -15,6 +15,9 @@ use crate::source::{SOURCE_BYTES_MAX, is_source};
 /// The most files that one plugin may import, directly or not.
 const IMPORTS_MAX: usize = 64;
 
+/// The extensions of JSON and text files. `plugins/engine/runtime/data_files.ts` has the same list.
+const DATA_EXTENSIONS: [&str; 7] = ["json", "txt", "html", "md", "csv", "sql", "xml"];
+
 /// A file that a source plugin imports.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Import {
@@ -52,19 +55,30 @@ pub(crate) fn read(path: &Path, source: &[u8]) -> io::Result<Vec<Import>> {
         }
         let bytes = read_regular(&file, SOURCE_BYTES_MAX).map_err(|error| invalid(&error.to_string()))?;
         let text = String::from_utf8(bytes).map_err(|_| invalid("it is not valid UTF-8; save it as UTF-8"))?;
-        left.extend(paths_in(&path, &text));
+        if !is_data(&path) {
+            left.extend(paths_in(&path, &text));
+        }
         imports.push(Import { path, text, signature: None });
     }
     imports.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(imports)
 }
 
-/// Returns the source files inside the folder that `text`, the content of `file`, imports at run time.
+/// Returns the files inside the folder that `text`, the content of `file`, imports at run time.
 fn paths_in(file: &str, text: &str) -> Vec<String> {
     let quotes = text.match_indices(['"', '\'']).filter(|(at, _)| text[at + 1..].starts_with('.'));
     let specifiers =
         quotes.filter(|(at, _)| is_import(&text[..*at])).filter_map(|(at, quote)| text[at + 1..].split(quote).next());
-    specifiers.filter_map(|specifier| resolve(file, specifier)).filter(|path| is_source(Path::new(path))).collect()
+    specifiers
+        .filter_map(|specifier| resolve(file, specifier))
+        .filter(|path| is_source(Path::new(path)) || is_data(path))
+        .collect()
+}
+
+/// Hidden files and folders don't count, because tools keep credentials there.
+fn is_data(path: &str) -> bool {
+    let is_hidden = path.split('/').any(|segment| segment.starts_with('.'));
+    !is_hidden && path.rsplit_once('.').is_some_and(|(_, extension)| DATA_EXTENSIONS.contains(&extension))
 }
 
 /// Returns whether a string that follows `before` names an import. Types need no file at run time.
@@ -123,6 +137,9 @@ mod tests {
             ("// import { a } from './old.ts'", None),
             (" * import { a } from './old.ts'", None),
             ("import a from '../../outside.ts'", None),
+            ("import a from './a.json' with { type: 'json' }", Some("lib/a.json")),
+            ("import a from '../mail.html'", Some("mail.html")),
+            ("import a from './.docker/config.json'", None),
             ("import a from './orders.toml'", None),
             ("const file = './a.ts'", None),
         ] {

@@ -1,14 +1,26 @@
 // Compiles a source file or a bundle to bytecode, and says where it is wrong.
+
+import { DATA_FILE, dataModule, withoutAttributes } from './data_files.ts';
+import type { Discard } from './discards.ts';
+import { findDiscards } from './discards.ts';
 import { host } from './host.ts';
-import { compilePlaces } from './places.ts';
+import type { SourceMap } from './source_maps.ts';
+import { compilePlaces, ownSources } from './source_maps.ts';
 import type { Mistake } from './typescript.ts';
-import { decode } from './web/bytes.ts';
+import { decode, encode } from './web/bytes.ts';
+import { nativeStack } from './web/stack.ts';
 
 /** Without a message, it means that the source exports no `handle`. */
 export interface Rejection {
   message?: string;
   line?: number;
   column?: number;
+}
+
+/** What the runtime needs to know about the sources, which it doesn't have. */
+export interface Findings {
+  discards: Discard[];
+  formatsDates: boolean;
 }
 
 const EXPORT = /\bexport\b/;
@@ -31,17 +43,28 @@ export function compile(name: string, bytes: Uint8Array, imports: Uint8Array, ma
   }
   if (!HANDLE.test(source) || !EXPORT.test(source)) return {};
 
+  const listed: { path: string; text: string }[] = imports.length > 0 ? JSON.parse(decode(imports)) : [];
+  const scripts = [{ path: name, text: source }, ...listed.filter(({ path }) => !DATA_FILE.test(path))];
+  let own = scripts.map(({ path, text }): [string, string] => [path, text]);
   let places: Uint8Array = new Uint8Array();
   try {
-    if (map !== undefined) places = compilePlaces(name, map);
+    if (map !== undefined) {
+      const parsed: SourceMap = JSON.parse(map);
+      places = compilePlaces(name, parsed);
+      own = ownSources(parsed);
+    }
   } catch (error) {
     return { message: `the source map is invalid: ${(error as Error).message}` };
   }
-  const listed: { path: string; text: string }[] = imports.length > 0 ? JSON.parse(decode(imports)) : [];
   const modules = modulesOf([name], source, new Map(listed.map(({ path, text }) => [path, text.replace(/^\ufeff/, '')])));
-  if (Array.isArray(modules)) return { parts: [places, ...modules] };
   // A broken script that merely lies in the plugin folder is not an error.
-  return EXPORTS_HANDLE.test(source) ? modules : {};
+  if (!Array.isArray(modules)) return EXPORTS_HANDLE.test(source) ? modules : {};
+  const findings: Findings = {
+    discards: findDiscards(own),
+    formatsDates: scripts.some(({ text }) => text.includes('DateTimeFormat')),
+  };
+  const hasFindings = findings.discards.length > 0 || findings.formatsDates;
+  return { parts: [places, encode(hasFindings ? JSON.stringify(findings) : ''), ...modules] };
 }
 
 /** Returns the bytecode of the first of `importers`, after that of the files that it imports and that aren't compiled yet. */
@@ -54,18 +77,20 @@ function modulesOf(importers: [string, ...string[]], source: string, files: File
       ? { message: `${[name, line, column].filter(Boolean).join(':')}: ${message}` }
       : { message, line, column };
   const modules: Uint8Array[] = [];
+  const plain = files.size > 0 || importers.length > 1 ? withoutAttributes(source) : source;
   let script: string | Mistake | undefined;
   // QuickJS names one missing import at a time.
   for (;;) {
     try {
-      script ??= isTypeScript ? typeScript().removeTypes(source) : source;
+      if (DATA_FILE.test(name)) return [host.bytecode(name, dataModule(name, source))];
+      script ??= isTypeScript ? typeScript().removeTypes(plain) : plain;
       if (typeof script !== 'string') return located({ message: script.message, ...position(source, script.at) });
       return [...modules, host.bytecode(name, script)];
     } catch (error) {
       if (!(error instanceof Error)) return located({ message: 'the file is too large to compile' });
       const module = /^could not load module(?: filename)? '(.*)'$/.exec(error.message)?.[1];
       if (module === undefined) {
-        const [, line = 0, column = 0] = /^\s*at (?!outboxd:)[^(\n]*:(\d+):(\d+)$/m.exec(error.stack ?? '') ?? [];
+        const [, line = 0, column = 0] = /^\s*at (?!outboxd:)[^(\n]*:(\d+):(\d+)$/m.exec(String(nativeStack(error))) ?? [];
         // Removing types keeps lines, but not columns.
         return located({
           message: `${error.name}: ${error.message}`,
@@ -102,6 +127,9 @@ function unknownImport(module: string, source: string, isCircular: boolean): Rej
 function adviceFor(written: string, resolved: string): string {
   if (/^\.\/outboxd\.[jt]s$/.test(written)) return 'import from "outboxd" instead';
   if (resolved.startsWith('../') || written.startsWith('/')) return 'it is outside the plugin folder';
+  if (written.startsWith('.') && DATA_FILE.test(written)) return 'there is no such file, or its name or folder starts with a dot';
+  if (/^\..*\.(?!m?[jt]s$)\w+$/.test(written))
+    return 'only .ts, .js, .json, .txt, .html, .md, .csv, .sql and .xml files can be imported';
   if (written.startsWith('.')) return 'there is no such source file; write its full name, as in "./_money.ts"';
   return 'a source file can only import "outboxd" and files such as "./_money.ts"; to use packages, create a project with `outboxd plugin new NAME --lang ts`';
 }

@@ -132,6 +132,13 @@ export function awaitRequest(id: number, callback: (result: Exchanged | Error) =
   requests.set(id, callback);
 }
 
+export function endRequest(id: number, result: Exchanged | Error): void {
+  const callback = requests.get(id);
+  requests.delete(id);
+  requestsEnded += 1;
+  callback?.(result);
+}
+
 export function abortRequest(id: number): void {
   if (requests.delete(id)) host.abortRequest(id);
 }
@@ -177,10 +184,7 @@ function runNextEvent(): void {
   if (requests.size > 0) {
     const finished = host.waitForRequest(delayMs);
     if (finished) {
-      const callback = requests.get(finished[0]);
-      requests.delete(finished[0]);
-      requestsEnded += 1;
-      callback?.(finished[1]);
+      endRequest(finished[0], finished[1]);
       host.runJobs();
       return;
     }

@@ -31,7 +31,7 @@ export interface HostOutgoing {
   body?: Uint8Array;
 }
 
-interface Host {
+export interface Host {
   // src/contract.rs. An error of the contract is thrown as the `payload` of an `Error`.
   maxAttempts(): number | undefined;
   deadlineMs(): number;
@@ -83,12 +83,18 @@ interface Host {
   random(): number;
   exit(text: string): never;
 
+  // src/time_zones.rs
+  zoneName(name: string): string | undefined;
+  zoneOffset(name: string, epochMs: number): [seconds: number, abbreviation: string];
+
   // src/natives.rs
   runJobs(): void;
   declareModule(name: string, source: string, exports: object): void;
   loadTypeScript(): typeof import('./typescript.ts');
   bytecode(name: string, source: string): Uint8Array;
   decodeMappings(mappings: string, libraries: Uint8Array): Uint8Array | undefined;
+  /** Returns whether JSON contains what a Map or bytes turn into. */
+  mayLackContent(json: string): boolean;
   encodeUtf8(text: string): Uint8Array<ArrayBuffer>;
   decodeUtf8(bytes: Uint8Array, isFatal: boolean): string;
   digest(algorithm: string, data: Uint8Array): Uint8Array<ArrayBuffer> | undefined;
@@ -99,7 +105,8 @@ interface Host {
   serializeQuery(pairs: Pairs): string;
 }
 
-export const host: Host = (import.meta as { host: Host }).host;
+/** Outside the engine it starts empty, and `testing/` fills it in. */
+export const host = (import.meta as { host?: Host }).host ?? ({} as Host);
 
 export const state = {
   /** The ID of the message that is being handled. It is empty in a batch, and the top level of a module has none. */
@@ -108,7 +115,22 @@ export const state = {
   isSnapshot: false,
   /** Whether the plugin has had a secret or a signature, which any body may then contain. */
   hasSecrets: false,
+  /** Whether `get`, `post` or `request` has returned a response, which is easily taken for that of `fetch`. */
+  hasAnswer: false,
+  /** The last member of `Intl` that was looked for in vain. */
+  missingFromIntl: undefined as string | undefined,
+  /** The results of this call's `retry` and `cancel`. */
+  failures: undefined as Error[] | undefined,
+  /** Describes this call's error responses whose status nothing has read. */
+  unchecked: undefined as Map<object, string> | undefined,
+  /** The names that were not found in `process.env`. */
+  missingVariables: undefined as Set<string> | undefined,
 };
+
+/** Reports a likely mistake without failing the call. The relay logs it once, and marks the attempt. */
+export function warn(text: string): void {
+  host.log('warn', 'outboxd:warning', text);
+}
 
 /** Returns the current message's ID. Throws at the top level, which also runs when a plugin is validated or built. */
 export function requireMessage(what: string): string {

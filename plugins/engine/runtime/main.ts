@@ -1,18 +1,22 @@
 // The runtime's entry. src/lib.rs calls its exports.
 import type { Message } from 'outboxd';
 import type { Outcome } from './batches.ts';
-import { outcomesOf } from './batches.ts';
-import type { Rejection } from './compile.ts';
+import type { Findings, Rejection } from './compile.ts';
+import type { Discard } from './discards.ts';
 import type { Ending } from './event_loop.ts';
 import { runRemainingEvents, settle, stopClock, withUnhandled } from './event_loop.ts';
 import { host, state } from './host.ts';
-import { returnedText, thrownText } from './mistakes.ts';
-import { usePlaces } from './places.ts';
-import { failureOf } from './sdk/failures.ts';
-import { CONTENT_TYPE_HEADER, JSON_TYPE } from './sdk/messages.ts';
+import { thrownText } from './mistakes.ts';
+import { beginCall, outcomeOfOne, outcomesOfBatch } from './outcomes.ts';
+import { placesOf, useLocator } from './places.ts';
+import { checkEarlyReads, earlyReadsHint, hasEarlyReads } from './sdk/environment.ts';
+import { completeMessage } from './sdk/incoming.ts';
 import { declareModules } from './sdk/modules.ts';
-import { headerOf } from './sdk/requests.ts';
+import { locatorOf } from './source_maps.ts';
+import { decode } from './web/bytes.ts';
 import { defineGlobals } from './web/globals.ts';
+import { defineIntl } from './web/intl.ts';
+import { interceptStacks } from './web/stack.ts';
 
 export { compile } from './compile.ts';
 export { trackRejection } from './event_loop.ts';
@@ -31,14 +35,29 @@ const NEVER = 'waits for a promise that never settles: nothing is left that coul
 
 let owner: { handle(message: Message): unknown } | undefined;
 let batchOwner: { handleBatch(messages: Message[]): unknown } | undefined;
+let discards: Discard[] | undefined;
 
 defineGlobals();
 declareModules();
 
 /** Runs before the plugin's top level. */
-export function beginLoad(places: Uint8Array, isSnapshot: boolean): void {
-  usePlaces(places);
+export function beginLoad(places: Uint8Array | undefined, findings: Uint8Array | undefined, isSnapshot: boolean): void {
+  if (places) useLocator(locatorOf(places));
   state.isSnapshot = isSnapshot;
+  if (!findings) return;
+  const found: Findings = JSON.parse(decode(findings));
+  if (found.discards.length > 0) discards = found.discards;
+  if (found.formatsDates) defineIntl();
+}
+
+/** Runs when the CPU budget is spent, just before QuickJS creates the error that interrupts the plugin. */
+export function reportNextPlace(): void {
+  interceptStacks((stack) => {
+    const [place] = placesOf(stack);
+    if (place) host.log('error', 'outboxd:place', place);
+    // The host ends the call, so that the reason is its own observation.
+    for (;;);
+  });
 }
 
 /** Describes an import of a name that its module does not export. */
@@ -52,7 +71,7 @@ export function finishLoad(evaluated: Promise<unknown>, exports: Exports): Rejec
   if (state.isSnapshot) stopClock();
   state.isSnapshot = false;
   if (!ending) return { message: `the top level ${NEVER}` };
-  if ('error' in ending) return { message: thrownText(ending.error, 'the top level') };
+  if ('error' in ending) return { message: thrownText(ending.error, 'the top level') + earlyReadsHint() };
 
   const owners = [exports.handler, exports, exports.default];
   batchOwner = owners.find((each) => typeof each?.handleBatch === 'function') as typeof batchOwner;
@@ -67,12 +86,10 @@ export function finishLoad(evaluated: Promise<unknown>, exports: Exports): Rejec
 }
 
 export function handle(message: Message): Outcome {
-  addContentType(message);
+  completeMessage(message);
   if (!owner) return callBatch([message], message.id)[0];
   const ending = complete('handle', message.id, () => owner?.handle(message));
-  if ('error' in ending) return failureOf(ending.error) ?? host.exit(thrownText(ending.error, 'handle'));
-  if (ending.returned === undefined || ending.returned === null) return undefined;
-  return failureOf(ending.returned) ?? host.exit(returnedText(ending.returned));
+  return outcomeOfOne(ending, discards);
 }
 
 export function acceptsBatches(): boolean {
@@ -80,7 +97,7 @@ export function acceptsBatches(): boolean {
 }
 
 export function handleBatch(messages: Message[]): Outcome[] {
-  messages.forEach(addContentType);
+  messages.forEach(completeMessage);
   return callBatch(messages, '');
 }
 
@@ -88,16 +105,13 @@ function callBatch(messages: Message[], messageId: string): Outcome[] {
   const found = batchOwner ?? host.exit('the plugin exports no `handleBatch`');
   // Outcomes are matched by position, so a handler that sorted the array in place would fail the wrong messages.
   const ending = complete('handleBatch', messageId, () => found.handleBatch(Object.freeze(messages) as Message[]));
-  return outcomesOf(ending, messages.length);
-}
-
-function addContentType(message: Message): void {
-  message.contentType = headerOf(message.headers, CONTENT_TYPE_HEADER) ?? JSON_TYPE;
+  return outcomesOfBatch(ending, messages.length, discards);
 }
 
 /** Calls a handler, and stays until all that it began has ended. */
 function complete(name: string, messageId: string, start: () => unknown): Ending {
-  state.messageId = messageId;
+  beginCall(messageId);
+  if (hasEarlyReads) checkEarlyReads();
   const settled = settle(start);
   runRemainingEvents();
   return withUnhandled(settled) ?? host.exit(`${name} ${NEVER}`);

@@ -1,5 +1,6 @@
 // Describes a plugin's own mistakes for the message's error.
-import { placesOf } from './places.ts';
+import { state } from './host.ts';
+import { placesOf, traceOf } from './places.ts';
 import { causesOf, Failure } from './sdk/failures.ts';
 
 /** The host shows the last six lines of stderr. Some describe the error, and the others its place. */
@@ -7,7 +8,7 @@ const MESSAGE_LINES_MAX = 3;
 const PLACES_MAX = 3;
 
 /** Globals of Node.js and browsers that a project's build adds. */
-const POLYFILLED = /^(Intl|Buffer|process|require|module|exports|global|DOMParser|\w+Stream) is not defined$/;
+const POLYFILLED = /^(Intl|Buffer|require|module|exports|global|DOMParser|\w+Stream) is not defined$/;
 
 const IN_BROWSERS = /^(document|window|location|localStorage|XMLHttpRequest|WebAssembly|Worker) is not defined$/;
 
@@ -20,11 +21,15 @@ export function returnedText(value: unknown): string {
 /** Describes anything that `who` threw, with its stack trace. */
 export function thrownText(error: unknown, who: string): string {
   if (!(error instanceof Error)) return `${who} threw ${shown(error)}: throw an Error, retry(…) or cancel(…)`;
-  const places = placesOf(String(error.stack ?? '')).slice(0, PLACES_MAX);
+  const places = placesOf(traceOf(error)).slice(0, PLACES_MAX);
   return [textOf(error) + hintFor(error), ...places.map((place) => `    at ${place}`)].join('\n');
 }
 
 function hintFor(error: Error): string {
+  if (error instanceof TypeError && state.hasAnswer && error.message.endsWith('not a function'))
+    return ' (get, post and request return no promise, and their `text` is a string)';
+  if (error instanceof TypeError && state.missingFromIntl && /not a (function|constructor)|of undefined/.test(error.message))
+    return ` (Intl.${state.missingFromIntl} is missing; see docs/guides/handlers/javascript-runtime.md)`;
   if (!(error instanceof ReferenceError)) return '';
   if (IN_BROWSERS.test(error.message))
     return ": a plugin is not a browser; use the package's variant for edge runtimes, or call its API with fetch";

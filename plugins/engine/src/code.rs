@@ -1,4 +1,5 @@
-//! A plugin's compiled code: the table for stack traces, and the bytecode of its modules. A module follows those that it imports.
+//! A plugin's compiled code: the table for stack traces, the compiler's findings, and the bytecode of its modules.
+//! A module follows those that it imports.
 
 use rquickjs::{Ctx, Module, Result, WriteOptions};
 

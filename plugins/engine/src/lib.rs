@@ -5,12 +5,14 @@
 
 mod code;
 mod contract;
+mod heap;
 mod keys;
 mod natives;
 mod requests;
 mod secrets;
 mod source_map;
 mod system;
+mod time_zones;
 mod values;
 
 use std::cell::{Cell, OnceCell};
@@ -61,9 +63,21 @@ extern "C" fn initialize() {
     runtime.set_host_promise_rejection_tracker(Some(Box::new(|ctx, promise, reason, is_handled| {
         call::<_, ()>(&ctx, "trackRejection", (promise, reason, is_handled));
     })));
+    runtime.set_interrupt_handler(Some(Box::new(must_interrupt)));
     CONTEXT.with(|cell| cell.set(context).ok());
     prepare_snapshot();
     system::connect();
+}
+
+/// QuickJS calls this after every 10,000 jumps and calls.
+fn must_interrupt() -> bool {
+    let is_spent = system::has_just_run_out_of_cpu();
+    if is_spent {
+        // SAFETY: QuickJS is running code of this context, so the runtime is locked.
+        let ctx = unsafe { Ctx::from_raw(context().as_raw()) };
+        call::<_, ()>(&ctx, "reportNextPlace", ());
+    }
+    is_spent
 }
 
 /// Compiles the runtime in a QuickJS of its own. Bytecode lacks the copy of its source that each function would keep.
@@ -78,6 +92,7 @@ fn start_runtime<'js>(ctx: &Ctx<'js>, bytecode: &[u8]) -> rquickjs::Result<Objec
     requests::define(&host)?;
     secrets::define(&host)?;
     system::define(&host)?;
+    time_zones::define(&host)?;
     let module = code::module(ctx, bytecode)?;
     module.meta()?.set("host", host)?;
     let (module, evaluated) = module.eval()?;
@@ -88,6 +103,7 @@ fn start_runtime<'js>(ctx: &Ctx<'js>, bytecode: &[u8]) -> rquickjs::Result<Objec
 fn prepare_snapshot() {
     let runtime = context().runtime().clone();
     runtime.run_gc();
+    context().with(|ctx| heap::close_gaps(&ctx));
     let used = usize::try_from(runtime.memory_usage().malloc_size).unwrap_or_default();
     runtime.set_gc_threshold(used + UNCOLLECTED_BYTES_MAX.max(used / 4));
     drop(std::hint::black_box(Vec::<u8>::with_capacity(SPARE_BYTES)));
@@ -112,13 +128,14 @@ fn or_exit<T>(ctx: &Ctx<'_>, result: rquickjs::Result<T>) -> T {
 fn load(ctx: &Ctx<'_>, is_for_snapshot: bool) -> Result<(), Rejection> {
     let mut bytes = bindings::outboxd::script::code::get();
     let parts = code::split(&bytes);
-    let [places, imports @ .., main] = &parts[..] else {
+    let [places, findings, imports @ .., main] = &parts[..] else {
         return Err(invalid("the JavaScript engine has no code to run; it is not a plugin by itself".into()));
     };
-    secrets::choose_form(parts[1..].iter().copied());
+    secrets::choose_form(parts[2..].iter().copied());
     imports.iter().for_each(|import| drop(or_exit(ctx, code::module(ctx, import))));
     let module = or_exit(ctx, code::module(ctx, main));
-    call::<_, ()>(ctx, "beginLoad", (Bytes(places.to_vec()), is_for_snapshot));
+    let unless_empty = |part: &[u8]| (!part.is_empty()).then(|| Bytes(part.to_vec()));
+    call::<_, ()>(ctx, "beginLoad", (unless_empty(places), unless_empty(findings), is_for_snapshot));
     if is_for_snapshot {
         // A snapshot does not store zeros.
         bytes.fill(0);

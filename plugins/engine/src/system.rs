@@ -8,6 +8,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::bindings::wasi::cli::{exit, stderr};
 use crate::bindings::wasi::clocks::{monotonic_clock, wall_clock};
+use crate::bindings::wasi::config::store;
 use crate::bindings::wasi::random::random;
 use crate::values::{self, Bytes, Text};
 
@@ -17,10 +18,17 @@ const LINE_BYTES_MAX: usize = 1000;
 thread_local! {
     /// False while the build initializes the engine, when there is no host to call.
     static IS_CONNECTED: Cell<bool> = const { Cell::new(false) };
+    static IS_OUT_OF_CPU: Cell<bool> = const { Cell::new(false) };
 }
 
 pub fn connect() {
     IS_CONNECTED.set(true);
+}
+
+/// Returns true once, when the call has spent its CPU budget.
+pub fn has_just_run_out_of_cpu() -> bool {
+    let is_spent = || matches!(store::get("outboxd:cpu-spent"), Ok(Some(_)));
+    IS_CONNECTED.get() && is_spent() && !IS_OUT_OF_CPU.replace(true)
 }
 
 pub fn define(host: &Object<'_>) -> Result<()> {

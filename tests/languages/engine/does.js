@@ -64,7 +64,8 @@ const actions = {
     error.cause = error;
     throw error;
   },
-  'time-zone': () => new Date().toLocaleDateString('en-US', { timeZone: 'Asia/Tokyo' }),
+  'time-zone': () => new Date().toLocaleDateString('en-US', { timeZone: 'Asia/Atlantis' }),
+  'date-locale': () => new Date().toLocaleDateString('de-DE'),
   locale: () => [1.5].toLocaleString('de-DE'),
   intl: () => new Intl.NumberFormat('de-DE'),
   'latin-1': () => new TextDecoder('latin1'),

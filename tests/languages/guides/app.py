@@ -5,6 +5,7 @@ Without a word it is the template's handler.
 
 import asyncio
 import json
+import os
 import random
 import secrets
 import urllib.request
@@ -93,6 +94,15 @@ def forget_an_await(_: object) -> None:
     two()  # pyright: ignore[reportUnusedCoroutine]
 
 
+def forget_a_raise(_: object) -> None:
+    retry("down")
+
+
+def loop_for_ever(_: object) -> None:
+    while True:
+        pass
+
+
 def leave(_: object) -> None:
     raise SystemExit(0)
 
@@ -112,6 +122,9 @@ WORKS: dict[str, Callable[[Message], object]] = {
     "wrap-an-error": wrap_an_error,
     "ask-elsewhere": ask_elsewhere,
     "forget-an-await": forget_an_await,
+    "forget-a-raise": forget_a_raise,
+    "loop-for-ever": loop_for_ever,
+    "read-the-environment": lambda _: cancel(os.environ["api"] == setting("api") and "BILLING_KEY" in os.environ),
     "exit": leave,
     "sign-a-token": runtime.sign_a_token,
     "lose-a-thread": runtime.lose_a_thread,

@@ -48,8 +48,12 @@ fn check_name(name: &str) -> anyhow::Result<()> {
 fn project(name: &str, lang: Lang) -> anyhow::Result<()> {
     let language = lang.to_possible_value().context("the language has no name")?;
     let setup: String = templates::setup(lang).iter().map(|command| format!("{command}\n")).collect();
+    let test = templates::unit_tests(lang).map(|command| format!("{command}\n")).unwrap_or_default();
     let filled = |text: &str| {
-        text.replace("{{name}}", name).replace("{{lang}}", language.get_name()).replace("{{setup}}", &setup)
+        text.replace("{{name}}", name)
+            .replace("{{lang}}", language.get_name())
+            .replace("{{setup}}", &setup)
+            .replace("{{test}}", &test)
     };
     make(Path::new(name), templates::project(lang).into_iter().map(|(path, text)| (filled(path), filled(text))))?;
     output::line(format!("created {name}/; its README.md explains the files. Next:"));

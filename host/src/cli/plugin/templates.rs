@@ -62,7 +62,8 @@ const RUST_SDK: &[File] = files!("plugins/sdk-rust":
     "sdk/src/retry_after.rs" = "src/retry_after.rs",
 );
 
-const NODE: &[File] = files!("plugins/templates/js": ".gitignore" = "gitignore", "tsconfig.json" = "project.json");
+const NODE: &[File] =
+    files!("plugins/templates/js": ".gitignore" = "gitignore", "plugin.test.js", "tsconfig.json" = "project.json");
 const JS: &[File] = files!("plugins/templates/js": "package.json", "plugin.js");
 const TS: &[File] = files!("plugins/templates/ts": "package.json", "plugin.ts");
 
@@ -103,13 +104,59 @@ const BUNDLER: &[File] = files!("plugins/templates/js":
 /// The types of the modules that the JavaScript engine provides.
 const ENGINE_TYPES: &[File] = files!("plugins/engine": "outboxd.d.ts");
 
+/// The fake host for unit tests, and the parts of the engine's runtime that it imports.
+const JS_TESTING: &[File] = files!("plugins/engine":
+    "runtime/batches.ts",
+    "runtime/discards.ts",
+    "runtime/event_loop.ts",
+    "runtime/host.ts",
+    "runtime/mistakes.ts",
+    "runtime/outcomes.ts",
+    "runtime/places.ts",
+    "runtime/sdk/environment.ts",
+    "runtime/sdk/failures.ts",
+    "runtime/sdk/http.ts",
+    "runtime/sdk/incoming.ts",
+    "runtime/sdk/messages.ts",
+    "runtime/sdk/modules.ts",
+    "runtime/sdk/outboxd.ts",
+    "runtime/sdk/requests.ts",
+    "runtime/sdk/secrets.ts",
+    "runtime/tokens.ts",
+    "runtime/web/abort.ts",
+    "runtime/web/blob.ts",
+    "runtime/web/body.ts",
+    "runtime/web/bytes.ts",
+    "runtime/web/console.ts",
+    "runtime/web/crypto.ts",
+    "runtime/web/events.ts",
+    "runtime/web/fetch.ts",
+    "runtime/web/form_data.ts",
+    "runtime/web/headers.ts",
+    "runtime/web/pair_list.ts",
+    "runtime/web/streams.ts",
+    "runtime/web/transport.ts",
+    "runtime/web/url.ts",
+    "testing/completion.ts",
+    "testing/deliver.ts",
+    "testing/fake_host.ts",
+    "testing/hooks.mjs",
+    "testing/modules.mjs",
+    "testing/natives.ts",
+    "testing/network.ts",
+    "testing/register.mjs",
+    "testing/vitest.mjs",
+);
+
 // The manifest replaces the common one.
 const PYTHON: &[File] = files!("plugins/templates/python":
     "{{name}}.toml" = "manifest.toml",
     ".gitignore" = "gitignore",
     "app.py",
     "pyrightconfig.json" = "project.json",
+    "pytest.ini",
     "requirements.txt",
+    "test_app.py",
 );
 
 const PYTHON_SDK: &[File] = files!("plugins/templates/python":
@@ -118,13 +165,24 @@ const PYTHON_SDK: &[File] = files!("plugins/templates/python":
     "outboxd/answers.py",
     "outboxd/batches.py",
     "outboxd/calls.py",
+    "outboxd/discards.py",
+    "outboxd/environment.py",
+    "outboxd/headers.py",
+    "outboxd/hints.py",
     "outboxd/host_log.py",
     "outboxd/loop.py",
     "outboxd/messages.py",
+    "outboxd/oversights.py",
     "outboxd/placeholders.py",
+    "outboxd/places.py",
     "outboxd/sender.py",
     "outboxd/signing.py",
+    "outboxd/testing/__init__.py",
+    "outboxd/testing/fake_host.py",
+    "outboxd/testing/isolation.py",
+    "outboxd/testing/records.py",
     "outboxd/traps.py",
+    "outboxd/unchecked.py",
     "outboxd_build/__init__.py",
     "outboxd_build/code.wit",
     "outboxd_build/contents.py",
@@ -138,6 +196,7 @@ const PYTHON_SDK: &[File] = files!("plugins/templates/python":
     "outboxd_runtime/files.py",
     "outboxd_runtime/handler.py",
     "outboxd_runtime/library.py",
+    "outboxd_runtime/long_loops.py",
     "outboxd_runtime/main.py",
     "outboxd_runtime/modules.py",
     "outboxd_runtime/native.py",
@@ -244,7 +303,7 @@ pub fn project(lang: Lang) -> Vec<File> {
 pub fn sdk(lang: Lang) -> Vec<File> {
     let lists: &[&[File]] = match lang {
         Lang::Rust => &[WIT, RUST_BUILD, RUST_SDK],
-        Lang::Js | Lang::Ts => &[BUNDLER, ENGINE_TYPES],
+        Lang::Js | Lang::Ts => &[BUNDLER, ENGINE_TYPES, JS_TESTING],
         Lang::Python => &[WIT, PYTHON_SDK],
         Lang::Go => &[WIT, GO_SDK],
         Lang::C => &[WIT, C_SDK],
@@ -258,6 +317,15 @@ pub fn setup(lang: Lang) -> &'static [&'static str] {
         Lang::Js | Lang::Ts => &["npm install"],
         Lang::Python => &["python3 -m venv .venv", ".venv/bin/pip install -r requirements.txt"],
         Lang::Rust | Lang::Go | Lang::C => &[],
+    }
+}
+
+/// The command that runs a project's unit tests.
+pub fn unit_tests(lang: Lang) -> Option<&'static str> {
+    match lang {
+        Lang::Js | Lang::Ts => Some("npm test"),
+        Lang::Python => Some(".venv/bin/pytest"),
+        Lang::Rust | Lang::Go | Lang::C => None,
     }
 }
 
@@ -296,7 +364,7 @@ mod tests {
             let files: std::collections::BTreeMap<_, _> = project(*lang).into_iter().collect();
             let lines: usize = files.values().map(|text| text.lines().count()).sum();
 
-            assert!(files.len() <= 10 && lines <= 150, "{lang:?}: {} files, {lines} lines", files.len());
+            assert!(files.len() <= 12 && lines <= 150, "{lang:?}: {} files, {lines} lines", files.len());
         }
     }
 }

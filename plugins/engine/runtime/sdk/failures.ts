@@ -85,8 +85,20 @@ export function causesOf(error: Error): string {
   return text;
 }
 
-function textOf(reason: unknown): string {
-  const text = reason instanceof Error ? `${reason.name}: ${reason.message}${causesOf(reason)}` : String(reason);
+/** `String`, except that it shows an object's content instead of "[object Object]". */
+export function readable(value: unknown): string {
+  const text = String(value);
+  if (typeof value !== 'object' || !text.includes('[object Object]')) return text;
+  try {
+    return JSON.stringify(value) ?? text;
+  } catch {
+    // It is circular, or has a BigInt.
+    return text;
+  }
+}
+
+export function textOf(reason: unknown): string {
+  const text = reason instanceof Error ? `${reason.name}: ${reason.message}${causesOf(reason)}` : readable(reason);
   return text.slice(0, REASON_LENGTH_MAX).toWellFormed();
 }
 

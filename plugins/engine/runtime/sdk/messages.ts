@@ -1,7 +1,8 @@
 // Messages for brokers and for the outbox, and checkpoints.
 import type { BrokerMessage, PublishOptions, SendOptions } from 'outboxd';
 import type { HostOutgoing, Pairs } from '../host.ts';
-import { host, requireMessage } from '../host.ts';
+import { host, requireMessage, warn } from '../host.ts';
+import { withPlace } from '../places.ts';
 import { decode, encode } from '../web/bytes.ts';
 import type { Failure } from './failures.ts';
 import { notSent, retry } from './failures.ts';
@@ -38,36 +39,42 @@ export function sendAllToBroker(broker: string, messages: BrokerMessage[]): (Fai
 
 function outgoing(destination: string, body: unknown, options: SendOptions, known: string): HostOutgoing {
   const { key, id, headers, ...rest } = options;
-  rejectUnknown(rest, known);
+  rejectUnknown(options, rest, known);
   const bytes = body === null ? undefined : bytesOf('body', typeof body === 'string' ? encode(body) : body);
   requireStrings({ destination });
-  return { destination, key: textOf(key), id: textOf(id), headers: traced(pairsOf(headers)), body: bytes };
+  return { destination, key: textOf('key', key), id: textOf('id', id), headers: traced(pairsOf(headers)), body: bytes };
 }
 
 export function publish(topic: string, payload: unknown, options: PublishOptions = {}): void {
   const { key, headers, delayMs = 0, contentType = JSON_TYPE, ...rest } = options;
   requireMessage('publish');
-  rejectUnknown(rest, 'key, headers, delayMs, contentType');
+  rejectUnknown(options, rest, 'key, headers, delayMs, contentType');
   requireStrings({ topic, contentType });
   if (!Number.isFinite(delayMs)) throw new TypeError(`delayMs is ${delayMs}: give a number of milliseconds`);
+  if (isTimestamp(delayMs)) warn(withPlace('delayMs is a point in time, so the message waits for decades: subtract Date.now()'));
   // A handler may forward a binary message's headers with a JSON payload.
   const pairs = pairsOf(headers).filter(([name]) => name !== CONTENT_TYPE_HEADER);
   if (contentType !== JSON_TYPE) pairs.push([CONTENT_TYPE_HEADER, contentType]);
+  else if (isEncoded(payload))
+    warn(withPlace('the payload is already JSON, and publish encodes it again: leave out JSON.stringify'));
   host.publish({
     topic,
-    key: textOf(key),
+    key: textOf('key', key),
     payload: contentType === JSON_TYPE ? bytesOf('payload', payload) : binaryOf(payload, contentType),
     headers: pairs,
     delayMs: Math.min(Math.max(Math.ceil(delayMs), 0), Number.MAX_SAFE_INTEGER),
   });
 }
 
-export function save(value: unknown): void {
+export function save(value: unknown, ...more: unknown[]): void {
+  // `forEach(save)` passes two more.
+  if (more.length === 1) throw new TypeError('a message has one checkpoint, without a name: write save(value)');
   requireMessage('save');
   host.save(json('checkpoint', value));
 }
 
-export function saved<T>(): T | undefined {
+export function saved<T>(name?: unknown): T | undefined {
+  if (typeof name === 'string') throw new TypeError('a message has one checkpoint, without a name: write saved()');
   requireMessage('saved');
   const bytes = host.saved();
   try {
@@ -78,8 +85,9 @@ export function saved<T>(): T | undefined {
 }
 
 /** A misspelled `delayMs` or `key` must not be dropped silently. */
-function rejectUnknown(options: object, known: string): void {
-  const [name] = Object.keys(options);
+export function rejectUnknown(options: unknown, rest: object, known: string): void {
+  if (typeof options !== 'object') throw new TypeError(`the options must be an object: { ${known} }`);
+  const [name] = Object.keys(rest);
   if (name !== undefined) throw new TypeError(`unknown option "${name}"; known: ${known}`);
 }
 
@@ -111,8 +119,13 @@ function json(what: string, value: unknown): Uint8Array {
 export function stringify(what: string, value: unknown): string | undefined {
   const text: string | undefined = JSON.stringify(value);
   // A replacer is slow, and most values need none.
-  if (!text?.includes('{}')) return text;
+  if (text === undefined || !host.mayLackContent(text)) return text;
+  if (text.includes('{"0":123,"1":34,')) throw new TypeError(`the ${what} contains a payload's bytes: use jsonOf(message)`);
   return JSON.stringify(value, (_, inner: unknown) => {
+    if (inner instanceof Error)
+      warn(withPlace(`the ${what} contains an Error, whose message JSON leaves out: pass String(error)`));
+    if (inner instanceof Uint8Array)
+      warn(withPlace(`the ${what} contains bytes, which JSON turns into an object: pass toBase64()`));
     const tag = Object(inner)[Symbol.toStringTag];
     if (!OPAQUE.includes(tag) && !BODIES.includes(tag)) return inner;
     const advice = inner === value && BODIES.includes(tag) ? ', or send it with fetch' : '';
@@ -120,15 +133,41 @@ export function stringify(what: string, value: unknown): string | undefined {
   });
 }
 
-function textOf(value: string | number | undefined): string | undefined {
-  return value?.toString().toWellFormed();
+/** Returns whether a number of milliseconds looks like a date of this century instead of a delay. */
+export function isTimestamp(ms: number): boolean {
+  return ms > 1e12 && ms < 4e12;
+}
+
+/** Returns whether a value is the JSON text of an object or an array. */
+export function isEncoded(value: unknown): boolean {
+  try {
+    return typeof value === 'string' && typeof (JSON.parse(value) ?? 0) === 'object';
+  } catch {
+    return false;
+  }
+}
+
+function textOf(what: string, value: unknown, advice = ''): string | undefined {
+  if (typeof value === 'string') return value.toWellFormed();
+  const text = value?.toString().toWellFormed();
+  if (typeof value !== 'function' && !text?.startsWith('[object ')) return text;
+  throw new TypeError(
+    `the ${what} must be a string or a number${value instanceof Promise ? ': write `await` before it' : advice}`,
+  );
 }
 
 /** Leaves out headers without a value. */
 export function pairsOf(headers: Record<string, string> | Pairs = {}): Pairs {
+  if (typeof headers !== 'object' || headers === null || headers instanceof Uint8Array)
+    throw new TypeError('the headers must be an object: check the order of the arguments');
   const pairs: Pairs = [];
-  for (const [name, given] of Symbol.iterator in headers ? (headers as Pairs) : Object.entries(headers)) {
-    const value = textOf(given);
+  const entries = Symbol.iterator in headers ? Array.from(headers as Pairs) : Object.entries(headers);
+  for (let at = 0; at < entries.length; at += 1) {
+    const { 0: name, 1: given } = entries[at] as [string, unknown];
+    const value =
+      typeof given === 'string'
+        ? given.toWellFormed()
+        : textOf(`header "${name}"`, given, ': pass the headers themselves, not options');
     if (value !== undefined) pairs.push([name, value]);
   }
   return pairs;

@@ -1,26 +1,48 @@
 // The module `outboxd`. Its documentation is in outboxd.d.ts, which handlers' editors read.
-import type { Answer, Headers, Message } from 'outboxd';
-import { host, requireMessage, requireRelay } from '../host.ts';
-import { bytesOf, decode } from '../web/bytes.ts';
+import type { BrokerMessage, Failure, Outcome } from 'outboxd';
+import { host, requireMessage, requireRelay, state, warn } from '../host.ts';
+import { withPlace } from '../places.ts';
+import { console } from '../web/console.ts';
 import { randomUUID } from '../web/crypto.ts';
-import { cancel, noResponse, retry } from './failures.ts';
-import { JSON_TYPE, pairsOf, publish, save, saved, sendAllToBroker, sendToBroker, stringify } from './messages.ts';
-import { exchange, headerOf, idempotencyKey, retryAfterMs } from './requests.ts';
+import * as failures from './failures.ts';
+import { get, post, request } from './http.ts';
+import { jsonOf } from './incoming.ts';
+import { isTimestamp, publish, save, saved, sendAllToBroker as sendAll, sendToBroker } from './messages.ts';
+import { idempotencyKey } from './requests.ts';
 import { readSecret, secret, signJwt } from './secrets.ts';
 
-function jsonOf(message: Message): unknown {
-  try {
-    return JSON.parse(decode(message.payload));
-  } catch (error) {
-    throw cancel(`the payload is in an unexpected format: ${error}`);
-  }
+/** Keeps a failure that the handler has to pass on, so that outcomes.ts can tell whether it did. */
+function tracked(failure: Failure): Failure {
+  state.failures ??= [];
+  state.failures.push(failure);
+  return failure;
 }
 
-function setting(name: string): string {
+function retry(reason: unknown, afterMs?: number): Failure {
+  if (typeof reason === 'function')
+    throw new TypeError('retry calls no function: call it yourself, and throw retry(reason) if it fails');
+  if (typeof afterMs === 'number' && isTimestamp(afterMs))
+    warn(withPlace('the delay of retry is a point in time: subtract Date.now()'));
+  if (typeof (afterMs ?? 0) === 'number') return tracked(failures.retry(reason, afterMs));
+  // An exception would turn a target's outage into a fault of the plugin.
+  const advice = withPlace('the delay was ignored: give retry a number of milliseconds');
+  return tracked(failures.retry(`${failures.textOf(reason)} (${advice})`));
+}
+
+function cancel(reason: unknown): Failure {
+  return tracked(failures.cancel(reason));
+}
+
+function sendAllToBroker(broker: string, messages: BrokerMessage[]): Outcome[] {
+  return sendAll(broker, messages).map((failure) => failure && tracked(failure));
+}
+
+function setting(name: string, fallback?: unknown): string {
   requireRelay('setting()');
   const value = host.setting(String(name));
-  if (value === undefined) throw retry(`the manifest has no "${name}" in [settings]`);
-  return value;
+  if (value !== undefined) return value;
+  const advice = fallback === undefined ? '' : `; for a default, write process.env.${name} ?? …`;
+  throw failures.retry(`the manifest has no "${name}" in [settings]${advice}`);
 }
 
 function outboxName(): string | undefined {
@@ -28,41 +50,12 @@ function outboxName(): string | undefined {
   return host.outbox();
 }
 
-function log(text: unknown): void {
-  host.log('info', '', String(text));
-}
+/** A handler may replace `console.info` with a function that calls `log`. */
+const { info } = console;
 
-function get(url: string | URL, headers?: Headers): Answer {
-  return request('GET', url, headers);
-}
-
-function post(url: string | URL, value: unknown, headers?: Headers): Answer {
-  const pairs = headers === undefined ? [] : pairsOf(headers);
-  if (headerOf(pairs, 'content-type') === undefined) pairs.unshift(['content-type', JSON_TYPE]);
-  return send('POST', url, pairs, value instanceof Uint8Array ? value : (stringify('body', value) ?? ''));
-}
-
-function request(method: string, url: string | URL, headers?: Headers, body: string | Uint8Array = ''): Answer {
-  return send(method, url, pairsOf(headers), body);
-}
-
-function send(method: string, url: string | URL, headers: [string, string][], body: string | Uint8Array): Answer {
-  const content = typeof body === 'string' ? body : bytesOf(body);
-  try {
-    const response = exchange(method, String(url), headers, content);
-    const pairs = host.unpackHeaders(response[1]);
-    const answer = { status: response[0], headers: pairs, text: decode(response[2]), retryAfterMs: retryAfterMs(pairs) };
-    const whyUnreadable = response[3];
-    // The start of an error's text still explains its status.
-    if (whyUnreadable === undefined || answer.status >= 300) return answer;
-    return Object.defineProperty(answer, 'text', {
-      get() {
-        throw retry(whyUnreadable);
-      },
-    });
-  } catch (error) {
-    throw noResponse(error);
-  }
+function log(text: unknown, ...values: unknown[]): void {
+  if (values.length > 0) info(text, ...values);
+  else host.log('info', '', failures.readable(text));
 }
 
 export const outboxd: typeof import('outboxd') = {

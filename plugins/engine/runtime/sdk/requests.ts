@@ -1,8 +1,9 @@
 // HTTP requests through the host, and their idempotency keys.
 import type { Message } from 'outboxd';
 import type { Exchanged, PackedHeaders, Pairs } from '../host.ts';
-import { host, requireMessage } from '../host.ts';
+import { host, requireMessage, state } from '../host.ts';
 import { concat, encode, uuidOf } from '../web/bytes.ts';
+import { checkForUndefined } from './environment.ts';
 
 export interface Outgoing {
   method: string;
@@ -16,19 +17,32 @@ export interface Outgoing {
 /** Sends one request with the default headers, and waits for it. A header that the handler sets replaces the default. */
 export function exchange(method: string, url: string, headers: Pairs, body: Uint8Array | string): Exchanged {
   requireMessage('sending a request');
+  if (state.missingVariables) checkForUndefined(state.missingVariables, url, headers, body);
   return host.exchange(method, url, headers, typeof body === 'string' ? body.toWellFormed() : body);
 }
 
 /** The same without waiting. Returns the request's ID. */
 export function start({ method, url, headers, body, key }: Outgoing, timeoutMs: number | undefined): number {
   requireMessage('sending a request');
+  if (state.missingVariables) checkForUndefined(state.missingVariables, url, headers, body);
   return host.startRequest(method, url, headers, typeof body === 'string' ? body.toWellFormed() : body, timeoutMs, key);
 }
 
+/** Notes an error response until its status is read. Only the host is named, since the rest of a URL may be confidential. */
+export function expectCheck(response: object, status: number, url: string): void {
+  const target = host.parseUrl(url, undefined)?.host;
+  state.unchecked ??= new Map();
+  state.unchecked.set(response, `HTTP ${status}${target && host.findPlaceholder(target) === undefined ? ` from ${target}` : ''}`);
+}
+
 /** A version 5 UUID of `name` in the namespace of the message's ID. Every SDK computes the same. */
-export function idempotencyKey(name: string, message?: Message): string {
+export function idempotencyKey(name: string, message?: Message, list?: unknown): string {
   if (typeof name !== 'string' || name === '') {
     throw new TypeError('idempotencyKey needs a name for the operation, such as idempotencyKey("charge")');
+  }
+  // `names.map(idempotencyKey)` passes an index and the list.
+  if (message !== undefined && typeof message !== 'object' && list === undefined && message !== state.messageId) {
+    throw new TypeError(`the second argument of idempotencyKey is a message: put an ID into the name, as in "${name}-7"`);
   }
   const id = message?.id ?? requireMessage('idempotencyKey');
   if (!id) throw new TypeError(`in a batch, idempotencyKey needs the message: write idempotencyKey("${name}", message)`);

@@ -2,7 +2,7 @@
 import type { JwtOptions } from 'outboxd';
 import { host, requireMessage, requireRelay, state } from '../host.ts';
 import { decode, encode } from '../web/bytes.ts';
-import { stringify } from './messages.ts';
+import { rejectUnknown, stringify } from './messages.ts';
 
 export function secret(name: string): string {
   return host.placeholder(String(name));
@@ -14,7 +14,9 @@ export function readSecret(name: string): string {
   return host.readSecret(String(name));
 }
 
-export function signJwt(claims: object, { secret, algorithm, header }: JwtOptions): string {
+export function signJwt(claims: object, options: JwtOptions): string {
+  const { secret, algorithm, header, ...rest } = options;
+  rejectUnknown(options, rest, 'secret, algorithm, header');
   requireMessage('signJwt()');
   if (host.findPlaceholder(`${secret}`) !== undefined) throw new TypeError("signJwt needs the secret's name, not secret(name)");
   const base64 = (bytes: Uint8Array): string => bytes.toBase64({ alphabet: 'base64url', omitPadding: true });

@@ -1,7 +1,8 @@
 // Request, Response and `fetch`.
 import type { Exchanged, PackedHeaders } from '../host.ts';
-import { host } from '../host.ts';
+import { host, state } from '../host.ts';
 import type { Outgoing } from '../sdk/requests.ts';
+import { expectCheck } from '../sdk/requests.ts';
 import { AbortSignal } from './abort.ts';
 import type { Content } from './body.ts';
 import { Body, contentOf, setContent, share, TEXT_TYPE, take } from './body.ts';
@@ -161,6 +162,7 @@ export class Response extends Body {
   }
 
   get status(): number {
+    state.unchecked?.delete(this);
     return this.#status;
   }
 
@@ -169,6 +171,7 @@ export class Response extends Body {
   }
 
   get ok(): boolean {
+    state.unchecked?.delete(this);
     return this.#status >= 200 && this.#status < 300;
   }
 
@@ -191,7 +194,7 @@ export class Response extends Body {
   }
 
   clone(): Response {
-    const copy = received(this.#status, fromHost([...this.headers]), share(this), this.#url, this.#isRedirected);
+    const copy = received(this.status, fromHost([...this.headers]), share(this), this.#url, this.#isRedirected);
     copy.#statusText = this.#statusText;
     return copy;
   }
@@ -224,7 +227,9 @@ function responseOf({ method, url }: Outgoing, response: Exchanged, isRedirected
   const whyUnreadable = response[3];
   const hasBody = method !== 'HEAD' && !WITHOUT_BODY.includes(status);
   const body = whyUnreadable === undefined ? response[2] : () => Promise.reject(failed(whyUnreadable));
-  return received(status, response[1], hasBody ? body : null, url, isRedirected);
+  const result = received(status, response[1], hasBody ? body : null, url, isRedirected);
+  if (status >= 300) expectCheck(result, status, url);
+  return result;
 }
 
 /**

@@ -1,6 +1,7 @@
 // Installs the globals that edge runtimes have and QuickJS lacks. A polyfill may replace any of them.
 import { now, runDetached, startTimer, stopTimer } from '../event_loop.ts';
 import { host, state } from '../host.ts';
+import { createEnvironment } from '../sdk/environment.ts';
 import { AbortController, AbortSignal } from './abort.ts';
 import { Blob, File } from './blob.ts';
 import { structuredClone } from './clone.ts';
@@ -12,6 +13,7 @@ import { fetch, Request, Response } from './fetch.ts';
 import { FormData } from './form_data.ts';
 import { Headers } from './headers.ts';
 import { defineLocaleMethods } from './locale.ts';
+import { defineStack } from './stack.ts';
 import { TextDecoder, TextEncoder } from './text.ts';
 import { URL, URLSearchParams } from './url.ts';
 
@@ -79,7 +81,11 @@ export function defineGlobals(): void {
   // libraries draw names that need not be secret.
   const duringBuild = Math.random;
   Math.random = () => (state.isSnapshot ? duringBuild() : host.random());
+  defineStack();
   createBuiltIns();
+  // Last, since reading `env` calls the host. Libraries that find `process` look at its versions.
+  const process = { env: createEnvironment(), argv: [], version: '', versions: {}, nextTick };
+  Object.defineProperty(globalThis, 'process', { value: process, writable: true, configurable: true });
 }
 
 /** QuickJS creates each built-in method when it is first read. Reading them now spares every instance that work. */
@@ -89,6 +95,10 @@ function createBuiltIns(): void {
     const values = Reflect.ownKeys(object).map((key) => Object.getOwnPropertyDescriptor(object, key)?.value);
     for (const value of [Object.getPrototypeOf(object), ...values]) if (Object(value) === value) objects.add(value);
   }
+}
+
+function nextTick(callback: Callback, ...rest: unknown[]): void {
+  values.queueMicrotask(bound(callback, rest));
 }
 
 function bound(callback: Callback, values: unknown[]): () => void {

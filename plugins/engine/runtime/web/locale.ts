@@ -1,16 +1,21 @@
 // The methods that depend on a locale. QuickJS ignores their arguments, which gives wrong results. These support only the
-// default, American English in UTC, and throw otherwise. An `Intl` polyfill replaces them.
+// default, American English, and options only for dates. They throw otherwise. An `Intl` polyfill replaces them.
+import { formatDate } from './intl.ts';
 
 /** ASCII in the order of Unicode's default collation, without letters, which come last. */
 const PUNCTUATION = '\t\n\v\f\r _-,;:!?.\'"()[]{}@*/\\&#%`^+<=>|~$0123456789';
 
 export function defineLocaleMethods(): void {
   for (const { prototype } of [Number, BigInt]) define(prototype, 'toLocaleString', 0, numberText);
-  define(Date.prototype, 'toLocaleDateString', 0, dateText);
-  define(Date.prototype, 'toLocaleTimeString', 0, timeText);
-  define(Date.prototype, 'toLocaleString', 0, (date: Date) =>
-    Number.isNaN(date.getTime()) ? 'Invalid Date' : `${dateText(date)}, ${timeText(date)}`,
-  );
+  for (const [name, defaults] of [
+    ['toLocaleDateString', 'date'],
+    ['toLocaleTimeString', 'time'],
+    ['toLocaleString', 'both'],
+  ] as const) {
+    replace(Date.prototype, name, function (this: Date, locales?: unknown, options?: object): string {
+      return Number.isNaN(this.getTime()) ? 'Invalid Date' : formatDate(this, locales, options, defaults);
+    });
+  }
   define(String.prototype, 'toLocaleLowerCase', 0, (text) => String(text).toLowerCase());
   define(String.prototype, 'toLocaleUpperCase', 0, (text) => String(text).toUpperCase());
   define(String.prototype, 'localeCompare', 1, (text, other) => compare(String(text), String(other)));
@@ -49,17 +54,6 @@ function numberText(boxed: number | bigint): string {
   const thousandths = String(shift >= 0 ? digits * scale : (digits + scale / 2n) / scale).padStart(4, '0');
   const sign = value < 0 || Object.is(value, -0) ? '-' : '';
   return sign + thousandths.slice(0, -3).replace(/\B(?=(\d{3})+$)/g, ',') + `.${thousandths.slice(-3)}`.replace(/\.?0*$/, '');
-}
-
-function dateText(date: Date): string {
-  if (Number.isNaN(date.getTime())) return 'Invalid Date';
-  return `${date.getUTCMonth() + 1}/${date.getUTCDate()}/${date.getUTCFullYear()}`;
-}
-
-function timeText(date: Date): string {
-  if (Number.isNaN(date.getTime())) return 'Invalid Date';
-  const hours = date.getUTCHours();
-  return `${hours % 12 || 12}${date.toISOString().slice(-11, -5)} ${hours < 12 ? 'AM' : 'PM'}`;
 }
 
 /** Compares by base letters, then accents, then case. Other letters than A to Z are ordered by code point. */

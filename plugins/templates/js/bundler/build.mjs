@@ -17,6 +17,7 @@ const OPTIONS = {
   platform: 'browser',
   conditions: ['workerd', 'worker', 'module'],
   external: ['outboxd', 'outboxd:*', 'wasi:*'],
+  loader: { '.html': 'text', '.md': 'text', '.csv': 'text', '.sql': 'text', '.xml': 'text' },
   define: {
     'process.env.NODE_ENV': '"production"',
     'import.meta.url': '"file:///plugin.js"',
@@ -80,7 +81,6 @@ async function build(handler, outfile) {
     stdin: { contents, resolveDir: process.cwd() },
     outfile,
     sourcemap: 'external',
-    sourcesContent: false,
     logLevel: 'error',
   });
   for (const { path, text } of bundle.outputFiles) writeFileSync(path, path === outfile ? text : forTraces(text, folder));
@@ -95,5 +95,9 @@ function forTraces(text, folder) {
   const map = JSON.parse(text);
   map.sources = map.sources.map((source) => (source.startsWith('node:') ? source : relative('.', resolve(folder, source))));
   map.ignoreList = map.sources.flatMap((source, index) => (isOwnCode(source) ? [] : [index]));
+  // The engine searches the project's own code for a `retry` without `throw`.
+  map.sourcesContent = map.sources.map((source, index) =>
+    isOwnCode(source) && /\.[cm]?[jt]sx?$/.test(source) ? map.sourcesContent[index] : null,
+  );
   return JSON.stringify(map);
 }

@@ -19,11 +19,13 @@ const DEFAULT_LOCALE = 'en-US';
 const EXAMPLE = '"outboxd": { "locales": ["de-DE"] }';
 
 /**
- * Fails if one of the project's files needs `Intl`, which would otherwise throw during a delivery.
+ * Fails if one of the project's files needs more of `Intl` than the engine's dates in American English,
+ * which would otherwise throw during a delivery.
  * @param {string[]} files
  */
 export async function rejectIntl(files) {
-  const use = /(?<!typeof )\bIntl\.[A-Za-z]+(?=[.(])|\.toLocale(Date|Time)?String(?=\((?!\)|"en-US"\)))/;
+  const use =
+    /(?<!typeof )\bIntl\.(?!DateTimeFormat)[A-Za-z]+(?=[.(])|(Intl\.DateTimeFormat|\.toLocale(Date|Time)?String)(?=\((?!\)|void 0|\[\]|"en(-US)?"))/;
   for (const file of files.filter((file) => /\.[cm]?[jt]s$/.test(file))) {
     const source = readFileSync(file, 'utf8');
     if (!use.test(source)) continue;

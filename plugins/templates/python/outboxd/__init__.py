@@ -9,9 +9,22 @@ from typing import Any
 from componentize_py_types import Err
 from wit_world.imports import context, store
 
+from . import unchecked
 from .answers import Failure, cancel, no_answer, retry
+from .headers import ResponseHeaders
 from .host_log import log
-from .messages import BrokerMessage, Message, publish, save, saved, send_all_to_broker, send_to_broker
+from .messages import (
+    BrokerMessage,
+    Message,
+    is_encoded,
+    pairs_of,
+    publish,
+    require_strings,
+    save,
+    saved,
+    send_all_to_broker,
+    send_to_broker,
+)
 from .placeholders import secret, with_marker
 from .sender import idempotency_key, retry_after_ms, send, why_incomplete
 from .signing import read_secret, sign_jwt
@@ -42,6 +55,8 @@ __all__ = [
 ]
 
 Headers = Mapping[str, str]
+# `json.dumps` would write NaN, which is not JSON.
+ENCODER = json.JSONEncoder(allow_nan=False)
 
 
 @dataclass
@@ -52,6 +67,15 @@ class Answer:
     headers: dict[str, str]
     text: str
     retry_after_ms: int | None
+
+    @property
+    def ok(self) -> bool:
+        """Whether the status is 200 to 299."""
+        return 200 <= self.status < 300
+
+    @property
+    def status_code(self) -> int:
+        return self.status
 
     def json(self) -> Any:
         """The body as JSON. If it is none the message is tried again."""
@@ -75,6 +99,8 @@ class Unreadable(Answer):
 
 def json_of(message: Message) -> Any:
     """The payload. If it is not valid JSON the message is cancelled."""
+    if not hasattr(message, "payload"):
+        raise TypeError("json_of takes the message: write json_of(message), or response.json()")
     try:
         return json.loads(message.payload)
     except ValueError as error:
@@ -100,10 +126,17 @@ def get(url: str, headers: Headers | None = None, *, timeout: float | None = Non
 
 def post(url: str, value: Any, headers: Headers | None = None, *, timeout: float | None = None) -> Answer:
     """POSTs a value as JSON. Bytes, such as `message.payload`, are sent unchanged."""
-    is_typed = any(name.lower() == "content-type" for name in headers or {})
-    typed = {} if is_typed else {"content-type": "application/json"}
-    body = bytes(value) if isinstance(value, bytes | bytearray | memoryview) else json.dumps(value)
-    return request("POST", url, {**typed, **(headers or {})}, body, timeout=timeout)
+    pairs = pairs_of(headers) if headers else []
+    types = [text for name, text in pairs if name.lower() == "content-type"]
+    if not types:
+        pairs.insert(0, ("content-type", "application/json"))
+    if isinstance(value, (bytes, bytearray, memoryview)):
+        return exchange("POST", url, pairs, bytes(value), timeout)
+    if types and "json" not in types[0] and (isinstance(value, str) or "form" in types[0] or "xml" in types[0]):
+        raise TypeError(f'post sends JSON, not {types[0]}: encode the body, and use request("POST", url, headers, body)')
+    if is_encoded(value):
+        raise TypeError("the body is already JSON, and post would encode it again: leave out json.dumps")
+    return exchange("POST", url, pairs, ENCODER.encode(value).encode(), timeout)
 
 
 def request(
@@ -114,9 +147,19 @@ def request(
     The first request of a message carries its id as `idempotency-key`, the next ones ID-2, ID-3; a key of your own replaces it.
     Use `idempotency_key(name)` if an attempt may skip a request. `timeout` is in seconds.
     """
-    sent = body.encode() if isinstance(body, str) else body
+    if not isinstance(method, str) or "/" in method:
+        raise TypeError("the method is missing: write request(method, url, headers, body)")
+    if not isinstance(body, (str, bytes, bytearray, memoryview)):
+        raise TypeError("the body must be a string or bytes: convert an object with json.dumps")
+    return exchange(
+        method, url, pairs_of(headers) if headers else [], body.encode() if isinstance(body, str) else bytes(body), timeout
+    )
+
+
+def exchange(method: str, url: str, headers: list[tuple[str, str]], body: bytes, timeout: float | None) -> Answer:
+    require_strings(url=url)
     try:
-        answer = send(method, url, list((headers or {}).items()), sent, timeout)
+        answer = send(method, url, headers, body, timeout)
     except Err as error:
         raise no_answer(error) from None
     came = dict(answer.headers)
@@ -129,5 +172,8 @@ def request(
             problem = f"the response's {encoding} cannot be decompressed: {error}"
     # The start of an error's text still explains its status.
     if problem and answer.status < 300:
-        return Unreadable(answer.status, came, problem, retry_after_ms(came))
-    return Answer(answer.status, came, content.decode("utf-8", "replace"), retry_after_ms(came))
+        return Unreadable(answer.status, ResponseHeaders(came), problem, retry_after_ms(came))
+    result = Answer(answer.status, ResponseHeaders(came), content.decode("utf-8", "replace"), retry_after_ms(came))
+    if answer.status >= 300:
+        unchecked.expect_check(result, answer.status, url)
+    return result

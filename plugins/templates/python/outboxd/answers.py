@@ -1,11 +1,15 @@
 """The two ways to fail, and how to recognise them in what a handler raised or returned."""
 
-from typing import Any
+import numbers
+import sys
+from types import FrameType
+from typing import Any, cast
 
 from componentize_py_types import Err
 from wit_world.imports import brokers, http
 from wit_world.imports.messages import Failure_Cancel, Failure_Retry, Retry
 
+from . import discards, places
 from .traps import raised_text
 
 # The host keeps 8 KiB of a reason, and megabytes of one would end the call as a trap.
@@ -21,6 +25,16 @@ class Failure(Err[Any]):
     __delattr__ = Exception.__delattr__
     __hash__ = Exception.__hash__
 
+    # Where the project has created it. It then has to raise or return it.
+    site: discards.Site | None = None
+
+    def __del__(self) -> None:
+        if self.site and self.__traceback__ is None:
+            discards.freed.append((self.call_text(), self.site, discards.site_of(sys._getframe().f_back)))
+
+    def call_text(self) -> str:
+        return f"{'retry' if isinstance(self.value, Failure_Retry) else 'cancel'}({str(self)[:200]!r})"
+
     def __eq__(self, other: object) -> bool:
         return self is other
 
@@ -28,15 +42,36 @@ class Failure(Err[Any]):
         return self.value.value.reason if isinstance(self.value, Failure_Retry) else str(self.value.value)
 
 
+def tracked(failure: Failure, caller: FrameType) -> Failure:
+    failure.site = discards.site_of(caller)
+    return failure
+
+
 def cancel(reason: object) -> Failure:
     """Gives up: the message is dead, with this text as its error. Raise it."""
-    return Failure(Failure_Cancel(text_of(reason)))
+    return tracked(Failure(Failure_Cancel(text_of(reason))), sys._getframe(1))
 
 
 def retry(reason: object, after_ms: float | None = None) -> Failure:
     """Tries again after `after_ms` milliseconds, or by the topic's backoff. Raise it."""
+    if callable(reason) and not isinstance(reason, type):
+        raise TypeError("retry calls no function: call it yourself, and raise retry(reason) if it fails")
+    if after_ms is not None and not isinstance(after_ms, numbers.Number):
+        # An exception would turn a target's outage into a fault of the plugin.
+        reason = f"{text_of(reason)} ({places.with_place('the delay was ignored: give retry a number of milliseconds')})"
+        after_ms = None
+    if after_ms is not None:
+        check_delay(after_ms)
     is_wait = after_ms is not None and 0 <= after_ms <= AFTER_MS_MAX
-    return Failure(Failure_Retry(Retry(text_of(reason), int(after_ms) if is_wait and after_ms is not None else None)))
+    delay = int(after_ms) if is_wait and after_ms is not None else None
+    return tracked(Failure(Failure_Retry(Retry(text_of(reason), delay))), sys._getframe(1))
+
+
+def check_delay(ms: Any) -> None:
+    if not isinstance(ms, numbers.Number):
+        raise TypeError(f"the delay is a {type(ms).__name__}: give a number of milliseconds")
+    if 1e12 < cast(float, ms) < 4e12:
+        places.warn(places.with_place("the delay is a point in time: subtract the current time"))
 
 
 def no_answer(error: Err[Any]) -> Failure:

@@ -5,8 +5,9 @@ from typing import cast
 
 from wit_world.imports.messages import Failure_Cancel
 
+from . import traps
 from .answers import Failure, failure_of, retry
-from .traps import raised_text, trap
+from .traps import raised_text
 
 ADVICE = "return nothing, or a list with None, retry(…) or cancel(…) for each message"
 
@@ -16,7 +17,7 @@ def outcomes_of(result: object, count: int) -> list[Failure | None]:
     if isinstance(result, list | tuple):
         entries = cast(Sequence[object], result)
         if len(entries) != count:
-            trap(f"handle_batch returned {len(entries)} outcomes for a batch of {count}: {ADVICE}")
+            traps.trap(f"handle_batch returned {len(entries)} outcomes for a batch of {count}: {ADVICE}")
         if any(entry is None for entry in entries):
             # Ending the call for one message's exception would send the delivered ones again.
             entries = [retry_if_unexpected(entry) for entry in entries]
@@ -36,5 +37,5 @@ def outcome_of(value: object, where: str) -> Failure | None:
     if value is None:
         return None
     if isinstance(value, BaseException):
-        return failure_of(value) or trap(raised_text(value))
-    trap(f"handle_batch returned {where}{value!r:.200}: {ADVICE}")
+        return failure_of(value) or traps.trap(raised_text(value))
+    traps.trap(f"handle_batch returned {where}{value!r:.200}: {ADVICE}")

@@ -9,7 +9,8 @@ import warnings
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from .loop import Loop, Unsettled, errors, futures
+from . import discards, environment, unchecked
+from .loop import Loop, Unsettled, errors, futures, starts
 
 # How many timers may start after the handler has returned.
 LATE_TIMERS_MAX = 1000
@@ -24,7 +25,7 @@ def run(handle: Callable[[Any], object], message: object) -> object:
     # The interpreter calls us from within a loop of its own, which knows no timers.
     outer = asyncio.events._get_running_loop()
     asyncio.events._set_running_loop(None)
-    for earlier in dropped, errors, futures:
+    for earlier in dropped, errors, futures, starts, discards.freed, unchecked.responses, environment.missing:
         earlier.clear()
     sys.set_coroutine_origin_tracking_depth(1)
     try:

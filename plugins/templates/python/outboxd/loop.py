@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Any, NoReturn
 
-from . import sender
+from . import discards, places, sender
 
 # In seconds.
 CLOCK_STEP = 0.001
@@ -14,6 +14,8 @@ CLOCK_STEP = 0.001
 # The tasks and executor results of all loops in this call, and the errors of their callbacks.
 futures: list[asyncio.Future[Any]] = []
 errors: list[BaseException] = []
+# The tasks that the project has started in this call, and where.
+starts: list[tuple[asyncio.Task[Any], discards.Site]] = []
 
 
 class Unsettled(BaseException):
@@ -35,6 +37,8 @@ class Loop(asyncio.BaseEventLoop):
     def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
         task = super().create_task(coro, **options)
         futures.append(task)
+        if site := discards.site_of(places.own_frame()):
+            starts.append((task, site))
         return task
 
     def default_exception_handler(self, context: dict[str, Any]) -> None:

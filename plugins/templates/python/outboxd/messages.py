@@ -2,6 +2,7 @@
 
 import json
 import math
+import sys
 from collections.abc import Iterable, Mapping
 from dataclasses import KW_ONLY, dataclass
 from typing import Any
@@ -9,7 +10,9 @@ from typing import Any
 from componentize_py_types import Err
 from wit_world.imports import brokers, context, messages, outbox
 
-from .answers import AFTER_MS_MAX, Failure, not_sent, retry
+from . import places
+from .answers import AFTER_MS_MAX, Failure, check_delay, not_sent, retry, tracked
+from .headers import MessageHeaders
 from .sender import traced
 
 # A mapping, or pairs as in `message.headers`.
@@ -26,6 +29,10 @@ class Message(messages.Message):
         return dict(self.headers).get(CONTENT_TYPE, "application/json")
 
 
+def message_of(m: messages.Message) -> Message:
+    return Message(m.id, m.topic, m.key, m.payload, MessageHeaders(m.headers), m.attempt, m.created_at_ms)
+
+
 def send_to_broker(
     broker: str, destination: str, body: object, *, key: str | int | None = None, id: str | None = None, headers: Headers = ()
 ) -> None:
@@ -36,6 +43,7 @@ def send_to_broker(
     for any other failure.
     """
     message = outgoing(destination, body, key, id, headers)
+    require_strings(broker=broker)
     try:
         brokers.send(broker, message)
     except Err as error:
@@ -56,13 +64,16 @@ class BrokerMessage:
 
 def send_all_to_broker(broker: str, batch: Iterable[BrokerMessage]) -> list[Failure | None]:
     """Sends up to 1,000 messages without waiting in between. Returns for each what `send_to_broker` would raise, or None."""
+    require_strings(broker=broker)
     results = brokers.send_all(broker, [outgoing(each.destination, each.body, each.key, each.id, each.headers) for each in batch])
-    return [not_sent(result.value) if isinstance(result, Err) else None for result in results]
+    caller = sys._getframe(1)
+    return [tracked(not_sent(result.value), caller) if isinstance(result, Err) else None for result in results]
 
 
 def outgoing(destination: str, body: object, key: str | int | None, id: str | None, headers: Headers) -> brokers.Outgoing:
+    require_strings(destination=destination)
     sent = None if body is None else bytes_of(body.encode() if isinstance(body, str) else body)
-    return brokers.Outgoing(destination, text_of(key), text_of(id), traced(pairs_of(headers)), sent)
+    return brokers.Outgoing(destination, text_of("key", key), text_of("id", id), traced(pairs_of(headers)), sent)
 
 
 def publish(
@@ -85,8 +96,12 @@ def publish(
         if not isinstance(payload, bytes | bytearray):
             raise TypeError(f"a payload with a content_type must be bytes, not {type(payload).__name__}")
         pairs.append((CONTENT_TYPE, content_type))
+    elif is_encoded(payload):
+        places.warn(places.with_place("the payload is already JSON, and publish encodes it again: leave out json.dumps"))
+    require_strings(topic=topic)
+    check_delay(delay_ms)
     wait = min(max(math.ceil(delay_ms), 0), AFTER_MS_MAX)
-    outbox.publish(outbox.NewMessage(topic, text_of(key), bytes_of(payload), pairs, wait))
+    outbox.publish(outbox.NewMessage(topic, text_of("key", key), bytes_of(payload), pairs, wait))
 
 
 def save(value: object) -> None:
@@ -111,9 +126,37 @@ def as_json(value: object) -> bytes:
     return json.dumps(value, allow_nan=False, separators=(",", ":")).encode()
 
 
-def text_of(value: str | int | None) -> str | None:
-    return None if value is None else str(value)
+def is_encoded(value: object) -> bool:
+    """Returns whether a value is the JSON text of an object or an array."""
+    try:
+        return isinstance(value, str) and isinstance(json.loads(value), dict | list)
+    except ValueError:
+        return False
+
+
+def require_strings(**values: object) -> None:
+    """The bindings would crash the interpreter, without naming the value or the line."""
+    for name, value in values.items():
+        if not isinstance(value, str):
+            raise TypeError(f"the {name} must be a string, not {type(value).__name__}")
+
+
+def text_of(what: str, value: object, advice: str = "") -> str | None:
+    if isinstance(value, dict) or callable(value):
+        raise TypeError(f"the {what} must be a string or a number{advice}")
+    return None if value is None else value.decode() if isinstance(value, bytes) else str(value)
 
 
 def pairs_of(headers: Headers) -> list[tuple[str, str]]:
-    return [(str(name), str(value)) for name, value in dict(headers).items()]
+    """Leaves out headers without a value."""
+    if isinstance(headers, (str, bytes)):
+        raise TypeError("the headers must be a dict: check the order of the arguments")
+    advice = ": pass the headers themselves, not options"
+    return [
+        (
+            name if isinstance(name, str) else str(name),
+            value if isinstance(value, str) else text_of(f"header {name!r}", value, advice) or "",
+        )
+        for name, value in dict(headers).items()
+        if value is not None
+    ]

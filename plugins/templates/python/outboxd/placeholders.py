@@ -2,13 +2,14 @@
 
 import os
 import re
+import sys
 
 from wit_world.imports import secrets
 
 LITERAL = re.compile(r"\{\{secret:(.*?)\}\}")
 
-# None if the project's code writes `{{secret:NAME}}` itself. Empty until a placeholder is needed.
-marker: str | None = ""
+# None if the project's code writes `{{secret:NAME}}` itself, and in unit tests. Empty until a placeholder is needed.
+marker: str | None = "" if sys.platform == "wasi" else None
 is_in_call = False
 
 
@@ -31,7 +32,7 @@ def secret(name: str) -> str:
 
 def with_marker(setting: str) -> str:
     """Gives the placeholders in a setting the form that the host fills in."""
-    return LITERAL.sub(lambda found: secret(found[1]), setting)
+    return LITERAL.sub(lambda found: secret(found[1]), setting) if "{{" in setting else setting
 
 
 def is_in(text: bytes) -> bool:

@@ -10,7 +10,7 @@ from email.utils import parsedate_to_datetime
 from componentize_py_types import Err
 from wit_world.imports import context, http, messages
 
-from . import placeholders
+from . import environment, placeholders
 
 # Empty in a batch, and None outside a call.
 message_id: str | None = None
@@ -38,6 +38,8 @@ def idempotency_key(name: str, message: messages.Message | None = None) -> str:
     """
     if not isinstance(name, str) or not name:
         raise TypeError(f'idempotency_key needs the name of an operation, such as "charge", but got {name!r}')
+    if message is not None and not hasattr(message, "id"):
+        raise TypeError(f"the second argument of idempotency_key is a message: put an ID into the name, as in '{name}-7'")
     id = message.id if message else message_id
     if id is None:
         raise RuntimeError("idempotency_key is only available inside handle")
@@ -93,6 +95,8 @@ def note_end() -> None:
 
 def request_of(method: str, url: str, headers: list[tuple[str, str]], body: bytes, timeout: float | None) -> http.Request:
     """Adds the default headers. A header that the handler sets itself, in any case, replaces ours."""
+    if environment.missing:
+        environment.check_for_none(url, headers, body)
     headers = traced(with_default(headers, "idempotency-key", next_key(method, url, body)))
     return http.Request(method, url, headers, body, None if timeout is None else timeout_ms(timeout))
 

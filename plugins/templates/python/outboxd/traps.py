@@ -6,7 +6,9 @@ import sys
 import traceback
 from typing import NoReturn
 
+from . import places
 from .calls import Unawaited
+from .hints import hint_for
 from .loop import Unsettled
 
 # The host shows the last six lines of stderr: some of them tell the error, the others its place.
@@ -37,12 +39,12 @@ def raised_text(error: BaseException) -> str:
     if isinstance(error, Unawaited):
         return re.sub(r"\nCoroutine created at .*", "; write `await` before its call", str(error)).replace('"/0/', '"')
     frames = reversed(traceback.extract_tb(error.__traceback__))
-    own = [frame for frame in frames if re.match(r"/\d+/(?!outboxd(_runtime)?/)", frame.filename)]
+    own = [frame for frame in frames if places.name_of(frame.filename)]
     if len(own) > PLACES_MAX:
         # The place that called a library says more than the library's own steps.
         own = own[:1] + own[1 - PLACES_MAX :]
-    places = [f'  File "{frame.filename.split("/", 2)[2]}", line {frame.lineno}, in {frame.name}' for frame in own]
-    return "\n".join([text_of(error), *places])
+    lines = [f'  File "{places.name_of(frame.filename)}", line {frame.lineno}, in {frame.name}' for frame in own]
+    return "\n".join([text_of(error) + hint_for(error), *lines])
 
 
 def text_of(error: BaseException) -> str:

@@ -12,16 +12,20 @@ from .ignore import Rules
 IGNORE_FILE = Path("build.ignore")
 # Other patterns of that file apply only to the project, so that `*.json` does not break a package.
 FOR_PACKAGES = re.compile(r"^\s*(!?)site-packages/")
+REQUIREMENTS = Path("requirements.txt")
 SDK_FOLDER = Path(".outboxd")
-RUNTIME = ["/*", "!/outboxd", "!/outboxd_runtime"]
+RUNTIME = ["/*", "!/outboxd", "!/outboxd_runtime", "/outboxd/testing/"]
 EVERYWHERE = ["__pycache__/", "*.pyc", "*.pyi", "py.typed"]
 IN_PROJECT = [".*", "*.wasm", "node_modules/", "/build", "/build.ignore"]
-IN_PROJECT += ["/README.md", "/requirements.txt", "/pyrightconfig.json", "/outboxd.toml", "/outbox.db*"]
+IN_PROJECT += ["/README.md", "/requirements.txt", "/pyrightconfig.json", "/pytest.ini", "/outboxd.toml", "/outbox.db*"]
 IN_PACKAGES = ["*.c", "*.h", "*.pyx", "*.pxd", "/*.pth", "/*.dist-info/RECORD", "/*.libs/", "/bin/"]
 BUILD_TOOLS = ["componentize_py", "pip", "setuptools", "pkg_resources", "_distutils_hack", "wheel"]
 IN_PACKAGES += [pattern for tool in BUILD_TOOLS for pattern in (f"/{tool}/", f"/{tool}-*.dist-info/")]
 # These folders describe every AWS service, which is too much for a plugin. Those that the project names in a string are kept.
 AWS_SERVICES = ["botocore/data", "boto3/data"]
+UNIT_TEST = re.compile(rb"^(from|import) outboxd(\.| import )testing\b", re.MULTILINE)
+# pytest and its dependencies, with their other files.
+TEST_TOOLS = {"pytest": ["/_pytest/", "/py.py"], "iniconfig": [], "packaging": [], "pluggy": [], "pygments": []}
 NATIVE = re.compile(r"\.(so(\.[\d.]+)?|pyd|dylib|dll)$")
 
 
@@ -43,12 +47,13 @@ def collect(name: str, site_packages: Path) -> Contents:
     installed = installed_in(here)
     left_out = [f"/{name}.toml", f"/{name}.tests/", *(f"/{entry}" for entry in installed)]
     files = Rules([*EVERYWHERE, *IN_PROJECT, *left_out, *lines]).walk(here)
-    contents = Contents({f"{PROJECT}/{path}": Path(path).read_bytes() for path, _ in files})
+    project = {f"{PROJECT}/{path}": Path(path).read_bytes() for path, _ in files}
+    contents = Contents({path: data for path, data in project.items() if not UNIT_TEST.search(data)})
 
     words = {
         word.decode() for source in sources(contents).values() for word in re.findall(rb"[\"']([a-z0-9-]+)(?=[\"'])", source)
     }
-    rules = [*EVERYWHERE, *IN_PACKAGES]
+    rules = [*EVERYWHERE, *IN_PACKAGES, *only_for_tests(site_packages, contents)]
     for folder in AWS_SERVICES:
         named = (word for word in sorted(words) if (site_packages / folder / word).is_dir() or Path(folder, word).is_dir())
         rules += [f"{folder}/*/", f"{folder}/**/examples-1.json", *(f"!{folder}/{word}/" for word in named)]
@@ -60,6 +65,21 @@ def collect(name: str, site_packages: Path) -> Contents:
 
 def sources(contents: Contents) -> dict[str, bytes]:
     return {path: data for path, data in contents.project.items() if path.endswith(".py")}
+
+
+def only_for_tests(site_packages: Path, contents: Contents) -> list[str]:
+    """Returns rules for pytest, and for those of its dependencies that neither the project nor another package names."""
+    if not (site_packages / "pytest").is_dir():
+        return []
+    texts = list(sources(contents).values())
+    for metadata in site_packages.glob("*.dist-info/METADATA"):
+        if metadata.parent.name.partition("-")[0].lower() not in [*TEST_TOOLS, *BUILD_TOOLS]:
+            texts += re.findall(rb"^Requires-Dist:.*", metadata.read_bytes(), re.MULTILINE)
+    if REQUIREMENTS.exists():
+        texts.append(REQUIREMENTS.read_bytes())
+    named = b" ".join(texts).lower()
+    unused = [tool for tool in TEST_TOOLS if tool == "pytest" or tool.encode() not in named]
+    return [rule for tool in unused for rule in (f"/{tool}/", f"/{tool}-*.dist-info/", *TEST_TOOLS[tool])]
 
 
 def installed_in(folder: Path) -> set[str]:

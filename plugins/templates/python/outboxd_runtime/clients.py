@@ -4,15 +4,20 @@ Only known classes are patched. Any other subclass may add TLS in its own `conne
 """
 
 import contextlib
+import functools
 import http.client
 import importlib
+import inspect
 from collections.abc import Callable
 from typing import Any, NoReturn
 
-from outboxd import retry
+from outboxd import retry, unchecked
 from outboxd.sender import why_incomplete
 
 from . import exchange, modules, tls
+
+# Unit tests put a function here whose changes they can undo.
+replace: Callable[[object, str, object], object] = setattr
 
 
 def connect(self: Any) -> None:
@@ -32,13 +37,13 @@ def patch_urllib3(connection: Any) -> None:
         connect(self)
         self.is_verified = True
 
-    connection.HTTPConnection.connect = connect
-    connection.HTTPSConnection.connect = connect_tls
+    replace(connection.HTTPConnection, "connect", connect)
+    replace(connection.HTTPSConnection, "connect", connect_tls)
 
 
 def patch_urllib3_wait(wait: Any) -> None:
     # A connection that is readable too early would count as dropped.
-    wait.wait_for_socket = lambda *_, **__: False
+    replace(wait, "wait_for_socket", lambda *_, **__: False)
 
 
 def patch_httplib2(httplib2: Any) -> None:
@@ -47,7 +52,8 @@ def patch_httplib2(httplib2: Any) -> None:
             raise ConnectionError(exchange.NO_PROXY)
         connect(self)
 
-    httplib2.HTTPConnectionWithTimeout.connect = httplib2.HTTPSConnectionWithTimeout.connect = connect_directly
+    replace(httplib2.HTTPConnectionWithTimeout, "connect", connect_directly)
+    replace(httplib2.HTTPSConnectionWithTimeout, "connect", connect_directly)
 
 
 def patch_httpcore(httpcore: Any) -> None:
@@ -99,8 +105,8 @@ def patch_httpcore(httpcore: Any) -> None:
         except ConnectionError as error:
             raise failed(error) from error
 
-    httpcore.ConnectionPool.handle_request = send
-    httpcore.AsyncConnectionPool.handle_async_request = send_async
+    replace(httpcore.ConnectionPool, "handle_request", send)
+    replace(httpcore.AsyncConnectionPool, "handle_async_request", send_async)
 
 
 def patch_aiohttp(aiohttp: Any) -> None:
@@ -124,9 +130,38 @@ def patch_aiohttp(aiohttp: Any) -> None:
                 await connection.transport.finish()
         return await start_reading(self, connection)
 
-    aiohttp.TCPConnector._create_connection = create_connection
-    aiohttp.ClientRequest.update_expect_continue = lambda *_, **__: None
-    start_reading, aiohttp.ClientResponse.start = aiohttp.ClientResponse.start, start
+    replace(aiohttp.TCPConnector, "_create_connection", create_connection)
+    replace(aiohttp.ClientRequest, "update_expect_continue", lambda *_, **__: None)
+    start_reading = aiohttp.ClientResponse.start
+    replace(aiohttp.ClientResponse, "start", start)
+    watch_responses(aiohttp.ClientSession, "_request", "status")
+
+
+def watch_responses(client: Any, method: str, status: str) -> None:
+    """Covers a client that returns an error response instead of raising. `status` names that attribute of its responses."""
+    send = getattr(client, method)
+
+    def watched(response: Any) -> Any:
+        if (code := getattr(response, status) or 0) >= 300:
+            unchecked.expect_check(response, code, str(response.url))
+        return response
+
+    def send_sync(*arguments: Any, **named: Any) -> Any:
+        return watched(send(*arguments, **named))
+
+    async def send_async(*arguments: Any, **named: Any) -> Any:
+        return watched(await send(*arguments, **named))
+
+    replace(client, method, functools.wraps(send)(send_async if inspect.iscoroutinefunction(send) else send_sync))
+
+
+def patch_requests(sessions: Any) -> None:
+    watch_responses(sessions.Session, "send", "status_code")
+
+
+def patch_httpx(clients: Any) -> None:
+    watch_responses(clients.Client, "send", "status_code")
+    watch_responses(clients.AsyncClient, "send", "status_code")
 
 
 def patch_cryptography(backends: Any) -> None:
@@ -144,18 +179,28 @@ def preload(name: str) -> Callable[[Any], None]:
     return load
 
 
+def patch_http_client(client: Any) -> None:
+    replace(client.HTTPConnection, "connect", connect)
+    replace(client.HTTPSConnection, "connect", connect)
+
+
+# By the name of the module.
+PATCHES: dict[str, Callable[[Any], None]] = {
+    "urllib3.connection": patch_urllib3,
+    "urllib3.util.wait": patch_urllib3_wait,
+    "requests.sessions": patch_requests,
+    "httplib2": patch_httplib2,
+    "httpcore": patch_httpcore,
+    "httpcore2": patch_httpcore,
+    "httpx._client": patch_httpx,
+    "httpx2._client": patch_httpx,
+    "aiohttp": patch_aiohttp,
+}
+
+
 def install() -> None:
-    http.client.HTTPConnection.connect = http.client.HTTPSConnection.connect = connect
-    modules.patches.update(
-        {
-            "urllib3.connection": patch_urllib3,
-            "urllib3.util.wait": patch_urllib3_wait,
-            "httplib2": patch_httplib2,
-            "httpcore": patch_httpcore,
-            "httpcore2": patch_httpcore,
-            "aiohttp": patch_aiohttp,
-            "cryptography.hazmat.backends": patch_cryptography,
-            "httpx": preload("httpcore"),
-            "httpx2": preload("httpcore2"),
-        }
-    )
+    patch_http_client(http.client)
+    modules.patches.update(PATCHES)
+    modules.patches["cryptography.hazmat.backends"] = patch_cryptography
+    modules.patches["httpx"] = preload("httpcore")
+    modules.patches["httpx2"] = preload("httpcore2")

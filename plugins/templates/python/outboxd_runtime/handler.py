@@ -9,11 +9,12 @@ from componentize_py_types import Err, Ok, Result
 from wit_world import exports
 from wit_world.imports import messages
 
-from outboxd import Message, calls, placeholders, sender, traps
+from outboxd import calls, environment, oversights, placeholders, sender, traps
 from outboxd.answers import Failure, failure_of
 from outboxd.batches import outcomes_of
+from outboxd.messages import message_of
 
-from . import exchange, process, project
+from . import exchange, long_loops, process, project
 
 # A full build sets it.
 handlers: project.Handlers | None = None
@@ -22,8 +23,8 @@ is_new = True
 
 class Handler(exports.Handler):
     def handle(self, m: messages.Message) -> None:
-        handle = begin_call(m.id).handle
-        failure = call_one(handle, m) if handle else call_batch([m])[0]
+        handle, handle_batch = begin_call(m.id)
+        failure = call_one(handle, m) if handle else call_batch(handle_batch, [m])[0]
         sys.stdout.flush()
         if failure:
             # The interpreter takes no subclass.
@@ -35,8 +36,7 @@ class BatchHandler(exports.BatchHandler):
         return begin_call("").handle_batch is not None
 
     def handle_batch(self, messages: list[messages.Message]) -> list[Result[None, messages.Failure]]:
-        begin_call("")
-        failures = call_batch(messages)
+        failures = call_batch(begin_call("").handle_batch, messages)
         sys.stdout.flush()
         return [Err(failure.value) if failure else Ok(None) for failure in failures]
 
@@ -51,31 +51,41 @@ def begin_call(message_id: str) -> project.Handlers:
         if is_new:
             is_new = False
             process.begin_instance()
-        handlers = handlers or project.load_appended()
+            handlers = handlers or project.load_appended()
+            environment.connect()
+            environment.check_early_reads()
     except BaseException as error:
         traps.trap(traps.raised_text(error))
     placeholders.begin_call()
     exchange.foreign_redirects.clear()
+    if long_loops.counts:
+        long_loops.restart()
+    assert handlers
     return handlers
 
 
 def call_one(handle: project.Handle, m: messages.Message) -> Failure | None:
     try:
-        returned: Any = calls.run(handle, Message(**vars(m)))
+        returned: Any = calls.run(handle, message_of(m))
     except BaseException as error:
         return failure_of(error) or traps.trap(traps.raised_text(error))
     failure = failure_of(returned) if isinstance(returned, Exception) else None
     if failure is None and returned is not None:
         traps.trap(traps.returned_text(returned))
+    if failure is None:
+        oversights.check_delivery()
     return failure
 
 
-def call_batch(batch: list[messages.Message]) -> list[Failure | None]:
-    if not handlers or not handlers.handle_batch:
+def call_batch(handle_batch: project.HandleBatch | None, batch: list[messages.Message]) -> list[Failure | None]:
+    if not handle_batch:
         traps.trap("app.py has no function `handle_batch`")
     try:
         # A tuple, since outcomes are matched by position: a handler that sorted a list in place would fail the wrong messages.
-        result = calls.run(handlers.handle_batch, tuple(Message(**vars(m)) for m in batch))
+        result = calls.run(handle_batch, tuple(message_of(m) for m in batch))
     except BaseException as error:
         result = error
-    return outcomes_of(result, len(batch))
+    outcomes = outcomes_of(result, len(batch))
+    if None in outcomes:
+        oversights.check_delivery()
+    return outcomes

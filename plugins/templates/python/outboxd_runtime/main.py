@@ -26,11 +26,12 @@ def prepare() -> Any:
     tls.install()
     from outboxd import calls, loop
 
-    from . import clients, handler, library, project, threads
+    from . import clients, handler, library, long_loops, project, threads
 
     loop.install()
     clients.install()
     library.install()
+    long_loops.install()
     threads.install()
     if plan["project"] is None:
         project.import_dependencies(plan["imports"])

@@ -12,6 +12,8 @@ from . import archive, native
 
 # Functions to call with a module after its import, by the module's name. They also apply to a copy in a `vendor` package.
 patches: dict[str, Callable[[Any], None]] = {}
+# Functions to call with the code of each of the project's modules, before it runs.
+project_watchers: list[Callable[[CodeType], None]] = []
 VENDORED = re.compile(r"^.*\._?vendor(ed)?\.")
 
 
@@ -23,8 +25,13 @@ class Loader(SourceFileLoader):
     def get_code(self, fullname: str | None) -> CodeType:
         bytecode = archive.read_bytecode(self.path)
         if bytecode is None:
-            return compile(self.get_data(self.path), self.path, "exec", dont_inherit=True)
-        return marshal.loads(bytecode)
+            code = compile(self.get_data(self.path), self.path, "exec", dont_inherit=True)
+        else:
+            code = marshal.loads(bytecode)
+        if self.path in archive.project:
+            for watch in project_watchers:
+                watch(code)
+        return code
 
     def exec_module(self, module: ModuleType) -> None:
         try:

@@ -1,14 +1,11 @@
 """State that a process gets when it starts. A snapshot would lose it, or give every instance the same."""
 
-import os
 import random
 import socket
 import weakref
 from collections.abc import Callable
 from typing import Any
 
-# SDKs look for their settings in the home folder, and boto3 would ask a metadata service for credentials.
-environment = {"HOME": "/nonexistent", "AWS_EC2_METADATA_DISABLED": "true"}
 generators: weakref.WeakSet[random.Random] = weakref.WeakSet()
 system_seed = random.Random.seed
 is_building = True
@@ -19,7 +16,6 @@ def begin_build() -> None:
         (generators.add if a is None else generators.discard)(self)
         system_seed(self, a, version)
 
-    os.environ.update(environment)
     random.Random.seed = seed
     # The C library would keep its handle to the build's network, and trap in a relay. urllib3 opens a socket when it is imported.
     socket.socket.__init__ = after_build(socket.socket.__init__)
@@ -41,10 +37,8 @@ def end_build() -> None:
     global is_building
     is_building = False
     random.Random.seed = system_seed
-    environment.update({name: value for name, value in os.environ.items() if not name.startswith("PYTHON")})
 
 
 def begin_instance() -> None:
-    os.environ.update(environment)
     for generator in generators:
         generator.seed()

@@ -7,19 +7,20 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple, NoReturn
 
-from outboxd import Message, host_log, placeholders
+from outboxd import Message, environment, host_log, placeholders
 
 from . import archive, native
 from .plan import PROJECT, Import
 
 Handle = Callable[[Message], object]
+HandleBatch = Callable[[Sequence[Message]], object]
 
 
 class Handlers(NamedTuple):
     """A project has at least one of them."""
 
     handle: Handle | None
-    handle_batch: Callable[[Sequence[Message]], object] | None
+    handle_batch: HandleBatch | None
 
 
 def load(files: dict[str, bytes]) -> Handlers:
@@ -71,7 +72,9 @@ def without_host() -> Iterator[None]:
 
     bindings: Any = sys.modules["componentize_py_runtime"]
     call, bindings.call_import = bindings.call_import, refuse
+    environment.begin_top_level()
     try:
         yield
     finally:
+        environment.end_top_level()
         bindings.call_import = call

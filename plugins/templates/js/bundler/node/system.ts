@@ -21,7 +21,7 @@ function output(level: 'log' | 'error'): object {
 const ignoreListener = (): object => process;
 
 export const process = {
-  env: { NODE_ENV: 'production' },
+  env: globalThis.process.env,
   argv: [],
   execArgv: [],
   title: 'outboxd',

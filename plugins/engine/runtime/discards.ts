@@ -1,0 +1,185 @@
+// Finds the calls of `retry` and `cancel` whose result the source discards.
+//
+// At run time, such a failure looks like one that was caught, or kept in a variable and not needed. The source tells them apart, and
+// a stack trace then shows whether the call was reached. Whatever this search doesn't understand counts as a use.
+import type { Token } from './tokens.ts';
+import { canEnd, isWord, tokensOf } from './tokens.ts';
+
+export interface Lines {
+  file: string;
+  first: number;
+  last: number;
+}
+
+/** A call that creates a failure, and then the callers through which it must have been reached to be lost. */
+export type Discard = Lines[];
+
+/** What becomes of an expression's value. */
+type Fate = 'used' | 'discarded' | { returnedBy: string };
+
+interface Mention extends Lines {
+  fate: Fate;
+}
+
+const CREATORS = ['retry', 'cancel', 'sendAllToBroker'];
+const NOT_THROWN = /(?<!\bthrow )\b(retry|cancel|sendAllToBroker)\s*([()]|as\b)/;
+const INFIX = /^(as|in|instanceof|of|satisfies)$/;
+const CONTROL = /^(await|catch|for|if|switch|while)$/;
+const DROPS_RESULTS = /^(forEach|finally|queueMicrotask|setImmediate|setInterval|setTimeout)$/;
+const KEEPS_RESULTS = /^(catch|flatMap|map|then)$/;
+const CALLERS_MAX = 4;
+/** A longer file is a bundle of libraries, which would take seconds to search. */
+const SOURCE_LENGTH_MAX = 256 << 10;
+
+/** `sources` has the plugin's own files by name. */
+export function findDiscards(sources: [string, string][]): Discard[] {
+  const searched = sources.filter(([, text]) => text.length <= SOURCE_LENGTH_MAX);
+  if (!searched.some(([, text]) => NOT_THROWN.test(text))) return [];
+  const files = searched.map(([name, text]) => new File(name, text));
+  const known = new Map<string, Mention[]>();
+
+  function mentionsOf(name: string): Mention[] {
+    const names = new Set([name, ...files.flatMap((file) => file.aliasesOf(name))]);
+    const mentions = known.get(name) ?? files.flatMap((file) => file.mentionsOf(names));
+    known.set(name, mentions);
+    return mentions;
+  }
+
+  /** Returns the chains that start at these calls. A stack trace can't tell two on one line apart, so both must discard. */
+  function chainsOf(mentions: Mention[], depth: number): Discard[] {
+    const callers = mentions.map(({ fate }) => callersOf(fate, depth));
+    const uses = mentions.filter((_, at) => callers[at]?.length === 0);
+    return mentions.flatMap(({ file, first, last }, at) => {
+      if (uses.some((use) => use.file === file && use.first <= last && first <= use.last)) return [];
+      return (callers[at] ?? []).map((chain) => [{ file, first, last }, ...chain]);
+    });
+  }
+
+  function callersOf(fate: Fate, depth: number): Discard[] {
+    if (typeof fate === 'string') return fate === 'used' ? [] : [[]];
+    if (depth === CALLERS_MAX || /^handle(Batch)?$/.test(fate.returnedBy)) return [];
+    const mentions = mentionsOf(fate.returnedBy);
+    const chains = chainsOf(mentions, depth + 1);
+    // After an `await`, a stack trace lacks the caller. That doesn't matter if all of them discard the result.
+    const isAlways = chains.length > 0 && chains.filter((chain) => chain.length === 1).length === mentions.length;
+    return isAlways ? [[]] : chains;
+  }
+
+  return chainsOf(CREATORS.flatMap(mentionsOf), 0);
+}
+
+/** Methods take and return indexes of tokens. */
+class File {
+  readonly #name: string;
+  readonly #tokens: Token[];
+
+  constructor(name: string, source: string) {
+    this.#name = name;
+    this.#tokens = tokensOf(source);
+  }
+
+  aliasesOf(name: string): string[] {
+    return this.#tokens.flatMap(({ text }, at) => (text === name && this.#text(at + 1) === 'as' ? [this.#text(at + 2)] : []));
+  }
+
+  /** Leaves out imports and definitions. */
+  mentionsOf(names: Set<string>): Mention[] {
+    return this.#tokens.flatMap(({ text, line, parent }, at) => {
+      if (!names.has(text) || /^(const|function|import|let|var)$/.test(this.#text(at - 1))) return [];
+      const isListed = /^(import|export)$/.test(this.#text(parent - 1)) && !/^(default|handle(r|Batch)?)$/.test(text);
+      if (isListed) return [];
+      const end = this.#text(at + 1) === '(' ? this.#token(at + 1).pair : at;
+      const isMethod = end > at && (this.#text(end + 1) === '{' || (this.#text(end + 1) === ':' && this.#startsStatement(at)));
+      if (isMethod) return [];
+      const fate = end > at ? this.#fate(at, end) : this.#fateOfCallback(at);
+      return [{ file: this.#name, first: line, last: this.#token(end).line, fate }];
+    });
+  }
+
+  #token(at: number): Token {
+    return this.#tokens[at] ?? { text: ';', line: 0, parent: -1, pair: at };
+  }
+
+  #text(at: number): string {
+    return this.#token(at).text;
+  }
+
+  /** Skips a pair of brackets at once. */
+  #previous(at: number): number {
+    return Math.min(this.#token(at - 1).pair, at - 1);
+  }
+
+  #startsStatement(at: number): boolean {
+    const before = this.#text(at - 1);
+    return before === ';' || before === '{' || (canEnd(before) && isWord(this.#text(at)) && !INFIX.test(this.#text(at)));
+  }
+
+  #fate(start: number, end: number): Fate {
+    const after = this.#text(end + 1);
+    if (after === '.' && /^(catch|finally)$/.test(this.#text(end + 2))) return this.#fate(start, this.#token(end + 3).pair);
+    if (!/^[;,:)\]}]$/.test(after) && !this.#startsStatement(end + 1)) return 'used';
+    const { parent } = this.#token(start);
+    let hasLabel = false;
+    for (let at = start; !this.#startsStatement(at); at = this.#previous(at)) {
+      const before = this.#text(at - 1);
+      if (before === 'return') return this.#fateOfReturn(at);
+      if (before === '=>') return this.#fateOfResult(at - 1);
+      if (before === '=') return this.#isUnusedVariable(at - 2) ? 'discarded' : 'used';
+      if (/^[,([]$/.test(before)) return this.#fateInside(parent);
+      if (/^(throw|yield|\.{3})$/.test(before)) return 'used';
+      if (before === ':') hasLabel = true;
+      if (before === '?' || (/^(case|default)$/.test(before) && this.#text(parent - 1) === ')')) hasLabel = false;
+    }
+    // A colon without `?` or `case` belongs to an object's property.
+    return hasLabel || this.#text(parent) === '(' ? 'used' : 'discarded';
+  }
+
+  #isUnusedVariable(at: number): boolean {
+    const isDeclared = /^(const|let|var)$/.test(this.#text(at - 1)) && this.#text(at - 2) !== 'export';
+    return isDeclared && this.#tokens.filter(({ text }) => text === this.#text(at)).length === 1;
+  }
+
+  /** Parentheses, an array and `Promise.all` pass a value on. */
+  #fateInside(open: number): Fate {
+    const isPromise = this.#text(open - 3) === 'Promise' && /^(all|allSettled|resolve)$/.test(this.#text(open - 1));
+    const isPlain = /^[([]$/.test(this.#text(open)) && /^([(:?]|=>|return)$/.test(this.#text(open - 1));
+    return isPromise || isPlain ? this.#fate(open, this.#token(open).pair) : 'used';
+  }
+
+  #fateOfReturn(inside: number): Fate {
+    const block = this.#token(inside).parent;
+    if (block < 0) return 'used';
+    if (this.#text(block - 1) === '=>') return this.#fateOfResult(block - 1);
+    if (/^([;:{]|catch|do|else|finally|try)$/.test(this.#text(block - 1))) return this.#fateOfReturn(block);
+    const name = this.#nameBefore(block);
+    if (CONTROL.test(this.#text(name))) return this.#fateOfReturn(block);
+    const isExpression = this.#text(this.#token(block).parent) === '(' || this.#text(name) === 'function';
+    if (isExpression) return this.#fateOfResult(block);
+    return isWord(this.#text(name)) ? { returnedBy: this.#text(name) } : 'used';
+  }
+
+  /** Skips a return type, the parameters and the type parameters. */
+  #nameBefore(body: number): number {
+    let at = this.#previous(body);
+    while (at >= 0 && this.#text(at) !== '(') at = this.#previous(at);
+    if (this.#text(at - 1) === '>') while (at >= 0 && this.#text(at) !== '<') at = this.#previous(at);
+    return at - 1;
+  }
+
+  /** The fate of what a function expression returns. `body` is its arrow or its brace. */
+  #fateOfResult(body: number): Fate {
+    for (let at = body; !/^([;{[]|=>|return)$/.test(this.#text(at - 1)); at = this.#previous(at)) {
+      if (/^[,(]$/.test(this.#text(at - 1))) return this.#fateOfCallback(at);
+      if (this.#text(at - 1) !== '=') continue;
+      return /^(const|let|var)$/.test(this.#text(at - 3)) ? { returnedBy: this.#text(at - 2) } : 'used';
+    }
+    return 'used';
+  }
+
+  #fateOfCallback(at: number): Fate {
+    const open = this.#token(at).parent;
+    if (this.#text(open) !== '(' || !/^[,(]$/.test(this.#text(at - 1))) return 'used';
+    if (DROPS_RESULTS.test(this.#text(open - 1))) return 'discarded';
+    return KEEPS_RESULTS.test(this.#text(open - 1)) ? this.#fate(open, this.#token(open).pair) : 'used';
+  }
+}

@@ -1,0 +1,127 @@
+// The SDK's synchronous requests: `get`, `post` and `request`.
+import type { Answer, Headers, HttpResponse } from 'outboxd';
+import type { Exchanged, Pairs } from '../host.ts';
+import { host, state, warn } from '../host.ts';
+import { isCalledByOwnCode, withPlace } from '../places.ts';
+import { bytesOf, decode, isBufferSource } from '../web/bytes.ts';
+import { noResponse, retry } from './failures.ts';
+import { HEADERS } from './incoming.ts';
+import { isEncoded, JSON_TYPE, pairsOf, stringify } from './messages.ts';
+import { exchange, expectCheck, headerOf, retryAfterMs } from './requests.ts';
+
+/** What the responses of `fetch`, node:http and axios have. */
+const ANSWER = Object.create(Object.prototype, {
+  ok: computed(({ status }) => status >= 200 && status < 300),
+  statusCode: computed(({ status }) => status),
+  json: computed((answer) => () => {
+    const { text } = answer;
+    try {
+      return JSON.parse(text);
+    } catch (error) {
+      throw retry(`the response is not JSON: ${error}: ${text}`);
+    }
+  }),
+  body: computed(rejectBody),
+  data: computed(rejectBody),
+});
+for (const name of Object.getOwnPropertyNames(ANSWER)) {
+  Object.defineProperty(ANSWER, name, {
+    set(this: object, value: unknown): void {
+      Object.defineProperty(this, name, { value, writable: true, enumerable: true, configurable: true });
+    },
+  });
+}
+
+function computed(read: (answer: Answer) => unknown): PropertyDescriptor {
+  return {
+    configurable: true,
+    get(this: Answer): unknown {
+      return read(this);
+    },
+  };
+}
+
+function rejectBody(): undefined {
+  if (isCalledByOwnCode()) throw new TypeError('a response has no `body` or `data`: use its `text` or json()');
+}
+
+export function get(url: string | URL, headers?: Headers): HttpResponse {
+  return send('GET', url, headersOf(headers), '');
+}
+
+export function post(url: string | URL, value: unknown, headers?: Headers): HttpResponse {
+  const pairs = headersOf(headers);
+  const type = headerOf(pairs, 'content-type');
+  if (type === undefined) pairs.unshift(['content-type', JSON_TYPE]);
+  if (value instanceof Uint8Array) return send('POST', url, pairs, value);
+  if (
+    type !== undefined &&
+    value !== undefined &&
+    !type.includes('json') &&
+    (typeof value === 'string' || /form|xml/i.test(type))
+  ) {
+    throw new TypeError(`post sends JSON, not ${type}: encode the body, and use request('POST', url, headers, body)`);
+  }
+  if (typeof value === 'string' && isEncoded(value))
+    throw new TypeError('the body is already JSON, and post would encode it again: leave out JSON.stringify');
+  if (typeof value === 'object' && value !== null && 'body' in value && isFetchOptions(value))
+    warn(withPlace('post takes the body, not the options of fetch: write post(url, value, headers)'));
+  return send('POST', url, pairs, stringify('body', value) ?? '');
+}
+
+function isFetchOptions(value: { body: unknown }): boolean {
+  const names = Object.keys(value);
+  return names.every((name) => ['method', 'headers', 'body'].includes(name)) && (names.length > 1 || isEncoded(value.body));
+}
+
+export function request(method: string, url: string | URL, headers?: Headers, body: string | Uint8Array = ''): HttpResponse {
+  if (typeof method !== 'string' || method.includes('/'))
+    throw new TypeError('the method is missing: write request(method, url, headers, body)');
+  if (typeof body !== 'string' && !isBufferSource(body))
+    throw new TypeError('the body must be a string or bytes: convert an object with JSON.stringify');
+  return send(method, url, headersOf(headers), typeof body === 'string' ? body : bytesOf(body));
+}
+
+function headersOf(headers: Headers | undefined): Pairs {
+  if (headers === undefined) return [];
+  const pairs = pairsOf(headers);
+  if (!Array.isArray(headers) && (typeof headers['timeout'] === 'number' || 'body' in headers)) {
+    throw new TypeError('get, post and request have no options: pass the headers themselves, or use fetch');
+  }
+  return pairs;
+}
+
+function send(method: string, url: string | URL, headers: Pairs, body: string | Uint8Array): HttpResponse {
+  let response: Exchanged;
+  try {
+    response = exchange(method, String(url), headers, body);
+  } catch (error) {
+    throw noResponse(error);
+  }
+  let status = response[0];
+  const pairs = host.unpackHeaders(response[1]);
+  const answer = { __proto__: ANSWER, status, headers: pairs, text: decode(response[2]), retryAfterMs: retryAfterMs(pairs) };
+  Object.setPrototypeOf(pairs, HEADERS);
+  state.hasAnswer = true;
+  const whyUnreadable = response[3];
+  if (status >= 300) {
+    expectCheck(answer, status, String(url));
+    Object.defineProperty(answer, 'status', {
+      get(): number {
+        state.unchecked?.delete(answer);
+        return status;
+      },
+      set(value: number): void {
+        status = value;
+      },
+    });
+  } else if (whyUnreadable !== undefined) {
+    // Only for a success, since the start of an error's text still explains its status.
+    Object.defineProperty(answer, 'text', {
+      get(): never {
+        throw retry(whyUnreadable);
+      },
+    });
+  }
+  return answer as unknown as HttpResponse;
+}

@@ -160,6 +160,11 @@ fn each_alert_fires_when_its_condition_happens_and_not_before() {
     prometheus.expect("ResultsLocked SnapshotHeld");
     drop(application);
 
+    let stamp = stage.command(&["environment", "stamp"]).env("OUTBOXD_ENVIRONMENT", "other").output().unwrap();
+    assert!(stamp.status.success());
+    prometheus.expect("DeliveryStopped");
+    stage.outboxd(&["environment", "adopt", "--yes"]).ok();
+
     sleep();
     server.kill();
     prometheus.expect("DatabaseDown ListenerLost SettlesUnknown");

@@ -38,6 +38,7 @@ mod row;
 mod schedules;
 mod schema;
 mod servers;
+mod shared_limits;
 mod sqlite;
 mod statement;
 mod table;
@@ -82,3 +83,5 @@ pub use retries::{ClaimTerms, Note, Notes, OutboxRetries, SleeperPage};
 pub use schedules::{OutboxSchedules, StoredSchedule, StoredSchedules, Tick};
 pub use schema::{Migrated, Schema};
 pub use servers::{Prepare, SERVER_CONNECTIONS_MIN, ServerOptions, Servers};
+#[doc(hidden)]
+pub use shared_limits::{OutboxLimits, StoredLimit};

@@ -1,9 +1,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outboxd::handler::Handlers;
-use outboxd::metrics::{Metered, MeteredHandlers};
-use outboxd::relay::{Relay, RelayOptions};
+use outboxd::handler::{Handlers, adapt};
+use outboxd::metrics::Metered;
+use outboxd::relay::{Dispatcher, RelayOptions};
 use outboxd_core::Jitter;
 use outboxd_store::{OnDelivered, SqliteSynchronous};
 use tokio::task::JoinSet;
@@ -37,11 +37,11 @@ impl Relays {
     ) -> Relays {
         let (seen, stop, mut tasks) = (Seen::new(), CancellationToken::new(), JoinSet::new());
         for _ in 0..relays {
-            let metered = Arc::new(Metered::new(outbox.store().await.outbox, Arc::default()));
+            let metered = Arc::new(Metered::around(outbox.store().await.delivery(), Arc::default()));
             let store = Observed::new(metered, seen.clone());
-            let handlers = Arc::new(MeteredHandlers::new(handlers.clone()));
             let draw_jitter = Arc::new(|| Jitter::new(fastrand::f64()));
-            let relay = Relay::new(store, handlers, draw_jitter, options.clone());
+            let relay =
+                Dispatcher::new(adapt(handlers.clone()), options.settings(u64::MAX), draw_jitter).relay(store, None);
             let stop = stop.clone();
             tasks.spawn(async move {
                 relay.run(stop).await;

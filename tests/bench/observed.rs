@@ -3,13 +3,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement, Transition};
-use outboxd_store::{Claimed, Due, OutboxEndpoints, OutboxStore, StoreError, Wake};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
+use outboxd_store::{ClaimTerms, Due, OutboxEndpoints, SleeperPage, StoreError, Wake};
 use tokio::sync::watch;
 
-/// An [`OutboxStore`] that records the results and times of its statements. Several relays may share the record.
+/// A [`DeliveryStore`] that records the results and times of its statements. Several relays may share the record.
 pub struct Observed {
-    inner: Arc<dyn OutboxStore>,
+    inner: Arc<dyn DeliveryStore>,
     seen: Arc<Seen>,
 }
 
@@ -66,13 +68,13 @@ impl Seen {
 }
 
 impl Observed {
-    pub fn new(inner: Arc<dyn OutboxStore>, seen: Arc<Seen>) -> Arc<Observed> {
+    pub fn new(inner: Arc<dyn DeliveryStore>, seen: Arc<Seen>) -> Arc<Observed> {
         Arc::new(Observed { inner, seen })
     }
 }
 
 #[async_trait]
-impl OutboxStore for Observed {
+impl DeliveryStore for Observed {
     fn endpoints(&self) -> Option<&dyn OutboxEndpoints> {
         self.inner.endpoints()
     }
@@ -81,9 +83,9 @@ impl OutboxStore for Observed {
         self.inner.due_topics().await
     }
 
-    async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
+    async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
         let asked = Instant::now();
-        let claimed = self.inner.claim(lanes, lease, lapses_max).await?;
+        let claimed = self.inner.claim(lanes, terms).await?;
         if !claimed.claims.is_empty() {
             let mut times = self.seen.times();
             times.claims.push(asked.elapsed().as_secs_f64());
@@ -97,8 +99,8 @@ impl OutboxStore for Observed {
         self.inner.renew(held, lease).await
     }
 
-    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        let statuses = self.inner.settle(settlements).await?;
+    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        let statuses = self.inner.settle(settlements, notes).await?;
         let now = Instant::now();
         let delivered = settlements.iter().zip(&statuses).filter(|(settlement, status)| {
             settlement.transition == Transition::Delivered && **status == LeaseStatus::Held
@@ -110,9 +112,9 @@ impl OutboxStore for Observed {
         Ok(statuses)
     }
 
-    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         self.seen.counts.send_modify(|counts| counts.claimed -= released.len() as u64);
-        self.inner.release(released).await
+        self.inner.release(released, notes).await
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
@@ -121,6 +123,30 @@ impl OutboxStore for Observed {
 
     async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
         self.inner.saved(held).await
+    }
+
+    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
+        self.inner.live_topics().await
+    }
+
+    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
+        self.inner.waiting(kind, page).await
+    }
+
+    async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError> {
+        self.inner.wake(topic, messages).await
+    }
+
+    fn can_wake(&self) -> bool {
+        self.inner.can_wake()
+    }
+
+    async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+        self.inner.cancelled(ids).await
+    }
+
+    fn watches(&self) -> bool {
+        self.inner.watches()
     }
 
     async fn missing_insert(&self) -> Result<Option<String>, StoreError> {

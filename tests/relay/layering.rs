@@ -71,12 +71,11 @@ fn only_commands_print() {
 
 #[test]
 fn the_relays_next_step_is_decided_without_io_a_clock_or_a_wait() {
-    for name in ["next.rs", "lanes.rs", "usage.rs"] {
-        let path = outboxd_test_support::repository().join("host/relay/src/delivery").join(name);
-        let text = fs::read_to_string(&path).expect("source text");
-        let (code, _) = text.split_once("#[cfg(test)]").expect("its tests");
-        for word in ["async ", "Instant::now", "OutboxStore", "fastrand"] {
-            assert!(!code.contains(word), "{name}: {word:?} has no place here");
+    let is_pure =
+        |name: &Module| (name[0] == "capacity" || *name == ["delivery", "next"]) && *name != ["capacity", "tests"];
+    for (name, code) in modules("host/relay/src").into_iter().filter(|(name, _)| is_pure(name)) {
+        for word in ["async ", "Instant::now", "DeliveryStore", "fastrand"] {
+            assert!(!code.contains(word), "{name:?}: {word:?} has no place here");
         }
     }
 }

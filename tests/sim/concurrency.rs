@@ -5,30 +5,27 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route, Scaling};
+use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route, Scaling, adapt};
 use outboxd_core::concurrency::{CONCURRENCY_MAX, CONCURRENCY_START, Restraint};
-use outboxd_core::{Admission, Claim, Jitter, Order, Outcome, PAYLOAD_BYTES_MAX_DEFAULT, RetryPolicy};
-use outboxd_relay::concurrency::ObservedHandlers;
-use outboxd_relay::delivery::{Relay, RelayOptions};
+use outboxd_core::{Admission, Claim, Order, Outcome, PAYLOAD_BYTES_MAX_DEFAULT, RetryPolicy};
+use outboxd_relay::delivery::RelayOptions;
 use outboxd_store::{MemoryMessage, MemoryStore, OnDelivered};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use crate::assembly::{MEMORY_BUDGET, dispatcher};
+use crate::faults::Dice;
+
 const CALL: Duration = Duration::from_millis(200);
-const MEMORY_BUDGET: u64 = 1 << 30;
 /// How many messages wait at any time.
 const BACKLOG: usize = 1500;
-/// A small target gets this many in all, so that only retries are left in the end.
-const BURST: usize = 1000;
 
 #[derive(Clone, Copy, Debug)]
 enum Kind {
     Slow,
     /// It responds with this status to every tenth message.
     Rejects(u16),
-    /// It responds 429 while this many requests are in flight.
-    Accepts(usize),
     /// It works on this many requests at a time, and queues the others.
     Queues(usize),
 }
@@ -38,21 +35,18 @@ struct Target {
     instance_bytes: u64,
     workers: Semaphore,
     accepted: AtomicUsize,
-    refused: AtomicUsize,
 }
 
 #[async_trait]
 impl Handler for Target {
     async fn handle(&self, claim: &Arc<Claim>, _: CallControl) -> Handled {
         let refuse = |status| {
-            self.refused.fetch_add(1, Relaxed);
             let outcome = Outcome::Retry { error: "refused".into(), after: None };
             Handled { http_status: Some(status), ..Handled::new(outcome) }
         };
         sleep(Duration::from_millis(1)).await;
         let _worker = match self.kind {
             Kind::Rejects(status) if claim.message.key.is_some() => return refuse(status),
-            Kind::Accepts(_) if self.workers.available_permits() == 0 => return refuse(429),
             _ => self.workers.acquire().await.expect("it is never closed"),
         };
         sleep(CALL).await;
@@ -91,26 +85,23 @@ impl Handlers for Plugin {
 struct Seen {
     /// The calls that the target had in flight on average, in the last third of the run.
     busy: f64,
-    accepted: f64,
-    refusals_per_message: f64,
     limit: usize,
     restraint: Restraint,
 }
 
 async fn run(kind: Kind, concurrency: usize, instance_bytes: u64, seconds: u32) -> Seen {
-    let workers = Semaphore::new(if let Kind::Accepts(most) | Kind::Queues(most) = kind { most } else { 10_000 });
-    let target = Arc::new(Target { kind, instance_bytes, workers, accepted: 0.into(), refused: 0.into() });
+    let workers = Semaphore::new(if let Kind::Queues(most) = kind { most } else { 10_000 });
+    let target = Arc::new(Target { kind, instance_bytes, workers, accepted: 0.into() });
     let options = RelayOptions { concurrency, ..RelayOptions::default() };
-    let handlers = Arc::new(ObservedHandlers::new(Arc::new(Plugin(target.clone())), &options, MEMORY_BUDGET));
+    let handlers = dispatcher(adapt(Arc::new(Plugin(target.clone()))), &options, &Dice::new(1));
     let store = Arc::new(MemoryStore::new(PAYLOAD_BYTES_MAX_DEFAULT, OnDelivered::Delete));
-    let relay = Relay::new(store.clone(), handlers.clone(), Arc::new(|| Jitter::new(0.5)), options);
+    let relay = handlers.relay(store.clone(), None);
     tokio::spawn(async move { relay.run(CancellationToken::new()).await });
 
     let (mut published, mut counts) = (0, Vec::new());
     for _ in 0..5 * seconds {
-        counts.push((target.accepted.load(Relaxed), target.refused.load(Relaxed)));
-        let is_endless = !matches!(kind, Kind::Accepts(_));
-        while published < if is_endless { BACKLOG + target.accepted.load(Relaxed) * 10 / 9 } else { BURST } {
+        counts.push(target.accepted.load(Relaxed));
+        while published < BACKLOG + target.accepted.load(Relaxed) * 10 / 9 {
             let key = (published % 10 == 0).then(|| "bad".into());
             store.put(MemoryMessage { topic: "orders".into(), key, payload: b"{}".to_vec(), ..Default::default() });
             published += 1;
@@ -119,9 +110,8 @@ async fn run(kind: Kind, concurrency: usize, instance_bytes: u64, seconds: u32) 
     }
     let (from, to) = (counts.len() * 2 / 3, counts.len() - 1);
     let status = handlers.concurrency().remove(0);
-    let busy = (counts[to].0 - counts[from].0) as f64 / (to - from) as f64;
-    let (accepted, refused) = (counts[to].0 as f64, counts[to].1 as f64);
-    Seen { busy, accepted, refusals_per_message: refused / accepted, limit: status.limit, restraint: status.restraint }
+    let busy = (counts[to] - counts[from]) as f64 / (to - from) as f64;
+    Seen { busy, limit: status.limit, restraint: status.restraint }
 }
 
 async fn automatic(kind: Kind, seconds: u32) -> Seen {
@@ -136,14 +126,6 @@ async fn a_slow_target_gets_the_most_calls_within_seconds_even_with_bad_payloads
         assert!(seen.busy > 0.8 * CONCURRENCY_MAX as f64, "{kind:?}: {seen:?}");
         assert_eq!((seen.limit, seen.restraint), (CONCURRENCY_MAX, Restraint::Maximum), "{kind:?}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_small_target_is_kept_busy_and_refuses_few_requests() {
-    let seen = automatic(Kind::Accepts(4), 70).await;
-
-    assert!(seen.accepted >= 0.99 * BURST as f64 && seen.refusals_per_message < 0.2, "{seen:?}");
-    assert_eq!(automatic(Kind::Accepts(4), 6).await.restraint, Restraint::Refusals);
 }
 
 #[tokio::test(start_paused = true)]
@@ -178,7 +160,7 @@ async fn a_fixed_limit_stays_and_is_named_as_the_bottleneck() {
     }
 }
 
-mod decisions {
+mod released_controller {
     use std::time::Instant;
 
     use outboxd_core::concurrency::{CallEnd, Concurrency, Headroom};

@@ -6,11 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::failure::{Past, Pick, Position, Sleeper};
-use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, Settlement};
-use outboxd_store::{
-    ClaimTerms, Claimed, Due, MemoryStore, Notes, OutboxRetries, OutboxStore, SleeperPage, StoreError, Wake,
-};
+use outboxd_core::failure::Position;
+use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
+use outboxd_store::{ClaimTerms, Due, MemoryStore, OutboxEndpoints, SleeperPage, StoreError, Wake};
 use tokio::time::{Instant, sleep};
 
 use crate::ledger::Ledger;
@@ -210,8 +209,8 @@ impl FaultyStore {
             self.ledger.note(|seen| seen.unknown_not_landed += 1);
         })?;
         let statuses = match statement {
-            Statement::Settle => self.inner.settle_with(settlements, notes).await?,
-            Statement::Release => self.inner.release_with(settlements, notes).await?,
+            Statement::Settle => self.inner.settle(settlements, notes).await?,
+            Statement::Release => self.inner.release(settlements, notes).await?,
         };
         for (settlement, status) in settlements.iter().zip(&statuses) {
             let wait = notes.get(&settlement.id).and_then(|note| note.wait);
@@ -238,15 +237,11 @@ enum What {
 }
 
 #[async_trait]
-impl OutboxStore for FaultyStore {
+impl DeliveryStore for FaultyStore {
     async fn due_topics(&self) -> Result<Due, StoreError> {
         let answer = self.travel(What::Read).await?;
         let topics = self.inner.due_topics().await?;
         self.answer(answer, topics).await
-    }
-
-    async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
-        Ok(self.claim_with(lanes, ClaimTerms { lease, lapses_max, pick: Pick::OLDEST }).await?.0)
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -258,14 +253,6 @@ impl OutboxStore for FaultyStore {
         let statuses = self.answer(answer, statuses).await?;
         self.ledger.told(held, &statuses);
         Ok(statuses)
-    }
-
-    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.settle_with(settlements, &Notes::new()).await
-    }
-
-    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.release_with(released, &Notes::new()).await
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
@@ -282,10 +269,6 @@ impl OutboxStore for FaultyStore {
         self.answer(answer, saved).await
     }
 
-    fn retries(&self) -> Option<&dyn OutboxRetries> {
-        Some(self)
-    }
-
     async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
         self.inner.missing_insert().await
     }
@@ -295,15 +278,28 @@ impl OutboxStore for FaultyStore {
         self.link.alive().await;
         wake
     }
-}
 
-#[async_trait]
-impl OutboxRetries for FaultyStore {
-    async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
+    async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+        self.inner.cancelled(ids).await
+    }
+
+    fn endpoints(&self) -> Option<&dyn OutboxEndpoints> {
+        self.inner.endpoints()
+    }
+
+    fn watches(&self) -> bool {
+        self.inner.watches()
+    }
+
+    fn can_wake(&self) -> bool {
+        true
+    }
+
+    async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
         self.link.in_claim.store(true, Ordering::Relaxed);
         let answer = self.travel(What::Read).await?;
-        let claimed = self.inner.claim_with(lanes, terms).await?;
-        let claims = &claimed.0.claims;
+        let claimed = self.inner.claim(lanes, terms).await?;
+        let claims = &Vec::from_iter(claimed.claims.iter().map(|(claim, _)| claim.clone()));
         for lane in lanes {
             let count = claims.iter().filter(|claim| claim.message.topic == lane.topic).count();
             assert!(count <= lane.slots as usize, "{count} claims in a lane of {}", lane.slots);
@@ -316,11 +312,11 @@ impl OutboxRetries for FaultyStore {
         claimed
     }
 
-    async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         self.write(settlements, notes, Statement::Settle).await
     }
 
-    async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         self.write(released, notes, Statement::Release).await
     }
 
@@ -329,9 +325,9 @@ impl OutboxRetries for FaultyStore {
         self.answer(answer, self.inner.live_topics().await?).await
     }
 
-    async fn sleepers(&self, page: SleeperPage<'_>) -> Result<Vec<Sleeper>, StoreError> {
+    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
         let answer = self.travel(What::Read).await?;
-        self.answer(answer, self.inner.sleepers(page).await?).await
+        self.answer(answer, self.inner.waiting(kind, page).await?).await
     }
 
     async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError> {

@@ -7,6 +7,7 @@
 //! `OUTBOXD_SIM_SEED=7 cargo test --workspace --no-default-features --test sim` replays one seed. `OUTBOXD_SIM_SECONDS=600` searches
 //! among fresh seeds.
 
+mod assembly;
 mod beside;
 mod concurrency;
 mod due_bounds;
@@ -14,6 +15,7 @@ mod effects;
 mod faults;
 mod ledger;
 mod liveness;
+mod matrix;
 mod outboxes;
 mod plugins;
 mod policy;

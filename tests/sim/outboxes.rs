@@ -7,16 +7,19 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route};
+use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route, adapt};
+use outboxd_core::failure::Position;
 use outboxd_core::{
-    Admission, Checkpoint, Claim, Draft, FollowUp, Held, Jitter, Lane, LeaseStatus, Order, Outcome, Rate, RetryPolicy,
-    Settlement,
+    Admission, Checkpoint, Claim, Draft, FollowUp, Held, Lane, LeaseStatus, MessageId, Order, Outcome, Rate,
+    RetryPolicy, Settlement,
 };
-use outboxd_relay::delivery::{Relay, RelayOptions, Slots, Stopped};
-use outboxd_store::{Claimed, Due, MemoryMessage, MemoryStore, OutboxStore, StoreError, Wake};
+use outboxd_relay::delivery::{Relay, RelayOptions, Stopped};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
+use outboxd_store::{ClaimTerms, Due, MemoryMessage, MemoryStore, OutboxEndpoints, SleeperPage, StoreError, Wake};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::assembly::dispatcher;
 use crate::faults::Dice;
 
 const RELAY_CONCURRENCY: usize = 20;
@@ -56,16 +59,16 @@ impl Database {
 }
 
 #[async_trait]
-impl OutboxStore for Database {
+impl DeliveryStore for Database {
     async fn due_topics(&self) -> Result<Due, StoreError> {
         self.statement(None).await;
         self.store.due_topics().await
     }
 
-    async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
+    async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
         self.claims.fetch_add(1, Relaxed);
         self.statement(Some(&self.claims_hang)).await;
-        self.store.claim(lanes, lease, lapses_max).await
+        self.store.claim(lanes, terms).await
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -73,15 +76,15 @@ impl OutboxStore for Database {
         self.store.renew(held, lease).await
     }
 
-    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         self.statement(Some(&self.settles_hang)).await;
-        self.store.settle(settlements).await
+        self.store.settle(settlements, notes).await
     }
 
-    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         self.released.fetch_add(released.len() as u64, Relaxed);
         self.statement(Some(&self.settles_hang)).await;
-        self.store.release(released).await
+        self.store.release(released, notes).await
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
@@ -90,6 +93,34 @@ impl OutboxStore for Database {
 
     async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
         self.store.saved(held).await
+    }
+
+    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
+        self.statement(None).await;
+        self.store.live_topics().await
+    }
+
+    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
+        self.statement(None).await;
+        self.store.waiting(kind, page).await
+    }
+
+    async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError> {
+        self.statement(None).await;
+        self.store.wake(topic, messages).await
+    }
+
+    fn can_wake(&self) -> bool {
+        self.store.can_wake()
+    }
+
+    async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+        self.statement(None).await;
+        self.store.cancelled(ids).await
+    }
+
+    fn endpoints(&self) -> Option<&dyn OutboxEndpoints> {
+        self.store.endpoints()
     }
 
     async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
@@ -190,13 +221,14 @@ struct Fleet {
 
 impl Fleet {
     fn new(outboxes: usize) -> Fleet {
-        let (slots, calls) = (Slots::new(RELAY_CONCURRENCY), Calls::default());
+        let calls = Calls::default();
+        let options = RelayOptions { concurrency: RELAY_CONCURRENCY, ..RelayOptions::default() };
+        let dispatcher = dispatcher(adapt(Arc::new(calls.clone())), &options, &Dice::new(1));
         let databases: Vec<Arc<Database>> = (0..outboxes).map(|_| Arc::default()).collect();
-        let relays = databases.iter().enumerate().map(|(name, database)| {
-            let options = RelayOptions { concurrency: RELAY_CONCURRENCY, ..RelayOptions::default() };
-            let relay = Relay::new(database.clone(), Arc::new(calls.clone()), Arc::new(|| Jitter::new(0.5)), options);
-            Arc::new(relay.sharing(&slots, name.to_string().into()))
-        });
+        let relays = databases
+            .iter()
+            .enumerate()
+            .map(|(name, database)| Arc::new(dispatcher.relay(database.clone(), Some(name.to_string().into()))));
         Fleet { relays: relays.collect(), databases, calls }
     }
 

@@ -29,7 +29,7 @@ async fn statements_search_by_index() {
         ("claim_by_key", include_str!("../../host/store/src/sqlite/sql/claim_by_key.sql"), 8),
         ("read_turns", include_str!("../../host/store/src/sqlite/sql/read_turns.sql"), 7),
         ("held_first_attempts", include_str!("../../host/store/src/sqlite/sql/held_first_attempts.sql"), 3),
-        ("sleepers", include_str!("../../host/store/src/sqlite/sql/sleepers.sql"), 5),
+        ("sleepers", include_str!("../../host/store/src/sqlite/sql/sleepers.sql"), 6),
         ("wake_sleepers", include_str!("../../host/store/src/sqlite/sql/wake_sleepers.sql"), 1),
         ("write_turns", include_str!("../../host/store/src/sqlite/sql/write_turns.sql"), 1),
         ("forget_keys", include_str!("../../host/store/src/sqlite/sql/forget_keys.sql"), 1),

@@ -1,14 +1,17 @@
-//! What the other host crates share: the interface between the relay and its plugins ([`handler`]), redaction, the TOML
+//! What the other host crates share: the interface between the relay and its plugins (`plugins`), redaction, the TOML
 //! reader, the differences between operating systems ([`platform`]), and small helpers for input, time and logging.
 
 pub mod endpoints;
 pub mod escape;
 pub mod exact_json;
+#[path = "compat/mod.rs"]
 pub mod handler;
 pub mod input;
 pub mod ip;
 pub mod outage;
 pub mod platform;
+#[doc(hidden)]
+pub mod plugins;
 pub mod redact;
 pub mod schedule;
 pub mod times;

@@ -32,6 +32,7 @@ mod rejections;
 mod renewal;
 mod route;
 mod session;
+mod throttling;
 mod tls;
 mod token;
 mod url;

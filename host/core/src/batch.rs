@@ -1,8 +1,7 @@
 //! The limits of a batch, and the search for the message that makes one fail.
 //!
-//! A failed batch is halved within the same attempt, because releasing it would only regroup the bad message with
-//! others. The search gives up after three costly failures in a row, since an outage would otherwise cost two timeouts
-//! per message.
+//! A failed batch that had no effect is halved within the same attempt. That search gives up after three costly failures in
+//! a row. One that may have had an effect uses an attempt, and its messages get smaller batches from then on.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,6 +12,9 @@ pub const BATCH_COUNT_MAX: usize = 1000;
 /// The search ends after this many messages have failed alone without a success in between. The plugin or its target
 /// is then the likelier cause, and isolating every message would take twice as many calls as there are messages.
 const FAILED_ALONE_MAX: usize = 3;
+
+/// A batch shrinks by about this factor from one attempt to the next.
+const SHRINK: usize = 8;
 
 /// A manifest's `[batch]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +31,20 @@ impl BatchLimits {
     /// Returns how many messages of this size fit into one call.
     pub fn fitting(&self, message_bytes: usize) -> usize {
         (self.bytes / message_bytes.max(1)).min(self.count).max(1)
+    }
+
+    /// Returns the most messages in a batch with this attempt. A final one runs alone, unless it is also the first.
+    /// `batch_max` is from [`BatchLimits::after_failure_of`].
+    #[doc(hidden)]
+    pub fn count_for(&self, attempt: crate::Attempt, max_attempts: u32, batch_max: Option<usize>) -> usize {
+        let in_time = SHRINK.saturating_pow(max_attempts.saturating_sub(attempt.0));
+        if attempt.0 <= 1 { self.count } else { self.count.min(in_time).min(batch_max.unwrap_or(usize::MAX)) }
+    }
+
+    /// Returns the size of the batches that follow a failed one. Powers of two let the messages of several meet.
+    #[doc(hidden)]
+    pub fn after_failure_of(count: usize) -> usize {
+        count.div_ceil(SHRINK).next_power_of_two()
     }
 }
 

@@ -28,10 +28,14 @@ mod message;
 mod mounts;
 mod order;
 mod outcome;
+#[doc(hidden)]
+pub mod pacing;
 mod policy;
 mod rate;
 mod rest;
 mod routing;
+#[doc(hidden)]
+pub mod shared_limit;
 mod subscription;
 mod table;
 mod text;

@@ -12,6 +12,12 @@ impl Rate {
         (calls.is_finite() && calls > 0.0).then_some(Rate(calls))
     }
 
+    /// Returns the time between two calls.
+    #[doc(hidden)]
+    pub fn interval(self) -> Duration {
+        Duration::from_secs_f64((1.0 / self.0).min(u32::MAX.into()))
+    }
+
     /// Returns the bucket's capacity: a tenth of a second's worth of calls, and at least one.
     pub fn burst(self) -> usize {
         ((self.0 / 10.0) as usize).max(1)

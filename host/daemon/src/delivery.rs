@@ -5,13 +5,13 @@ use std::sync::Arc;
 #[cfg(feature = "otel")]
 use std::time::Duration;
 
-use outboxd_base::handler::Handlers;
+use outboxd_base::handler::{Handlers, adapt};
 use outboxd_base::platform;
 use outboxd_brokers::Brokers;
+use outboxd_core::Jitter;
 use outboxd_core::connection::SeenAddresses;
 use outboxd_plugin::{MissingInsert, PluginHost, PluginOptions};
-use outboxd_relay::concurrency::ObservedHandlers;
-use outboxd_relay::metrics::MeteredHandlers;
+use outboxd_relay::delivery::Dispatcher;
 use outboxd_store::Store;
 use tracing::warn;
 
@@ -32,6 +32,8 @@ const MEMORY_BUDGET_DEFAULT: u64 = 1 << 30;
 pub struct Delivery {
     pub plugins: Arc<PluginHost>,
     pub loading: Loading,
+    pub dispatcher: Arc<Dispatcher>,
+    /// The dispatcher, for those who only look up routes.
     pub handlers: Arc<dyn Handlers>,
     pub brokers: Brokers,
     /// The addresses of all outboxes, which plugins cannot reach.
@@ -76,8 +78,7 @@ impl Delivery {
             );
         }
         let memory_budget = platform::memory_bytes().map_or(MEMORY_BUDGET_DEFAULT, |bytes| bytes / 2);
-        let observed = Arc::new(ObservedHandlers::new(plugins.handlers(), &relay, memory_budget));
-        let handlers: Arc<dyn Handlers> = Arc::new(MeteredHandlers::new(observed));
+        let handlers = plugins.handlers();
         #[cfg(feature = "otel")]
         let traces = start_traces(config).map_err(WrongSettings::one)?;
         #[cfg(feature = "otel")]
@@ -85,10 +86,13 @@ impl Delivery {
             Some(traces) => traces.around(handlers),
             None => handlers,
         };
+        let draw_jitter = Arc::new(|| Jitter::new(fastrand::f64()));
+        let dispatcher = Dispatcher::new(adapt(handlers), relay.settings(memory_budget), draw_jitter);
         Ok(Delivery {
             loading: Loading::start(plugins.clone(), required),
             plugins,
-            handlers,
+            handlers: dispatcher.clone(),
+            dispatcher,
             brokers,
             databases,
             #[cfg(feature = "otel")]

@@ -108,7 +108,7 @@ impl Daemon {
             Some(store) => {
                 let guard = Guard::new(store.admin.clone(), &config);
                 let outbox =
-                    OpenOutbox::new(None, store, guard, &delivery.plugins, delivery.handlers.clone(), &config).await;
+                    OpenOutbox::new(None, store, guard, &delivery.plugins, delivery.dispatcher.clone(), &config).await;
                 outbox.maintain(&tasks, retention.clone(), Gauges::Own);
                 let handlers = delivery.handlers.clone();
                 outbox.start_changing(&tasks, move |store, cadence| {
@@ -138,7 +138,7 @@ impl Daemon {
         let plugins = delivery.plugins.clone();
         tasks.start(|end| async move { plugins.watch(end).await });
         tasks.start(|end| metrics::upkeep_until(metrics, end));
-        tasks.start(|end| outboxd_relay::concurrency::export_until(delivery.handlers.clone(), end));
+        tasks.start(|end| outboxd_relay::metrics::export_limits_until(delivery.dispatcher.clone(), end));
         let announcement = announcement(&config);
         let reload = Reload { load, config, retention, tokens, sources, plugins: delivery.plugins.clone() };
         tasks.start(|end| reload.at_each(hangup, end));

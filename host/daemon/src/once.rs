@@ -34,7 +34,7 @@ pub async fn deliver_once(
     let store = open(config, options).await?;
     let mut delivery = Delivery::prepare(config, Some(&store), None, required)?;
     let guard = Guard::new(store.admin.clone(), config);
-    let outbox = OpenOutbox::new(None, store, guard, &delivery.plugins, delivery.handlers.clone(), config).await;
+    let outbox = OpenOutbox::new(None, store, guard, &delivery.plugins, delivery.dispatcher.clone(), config).await;
     let (handlers, relay) = (delivery.handlers.clone(), outbox.relay(identity));
     let delivered = deliver_due(&outbox, &relay, &*handlers, &delivery.loading, |_| true, shutdown).await;
     delivery.finish_traces().await;

@@ -3,14 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::options::relay_options;
 use arc_swap::ArcSwap;
 use outboxd_base::handler::Handlers;
 use outboxd_base::redact;
 use outboxd_config::Config;
-use outboxd_core::Jitter;
 use outboxd_plugin::{AttachedOutbox, PluginHost};
-use outboxd_relay::delivery::{Relay, RelayOptions};
+use outboxd_relay::delivery::{Dispatcher, Relay};
 use outboxd_relay::maintenance::purge::Retention;
 use outboxd_relay::maintenance::{Cadence, cancellations, purge, release_held, repaired_endpoints};
 use outboxd_relay::metrics::{self, Gauges, Metered, Recent, Snapshot};
@@ -30,8 +28,9 @@ pub struct OpenOutbox {
     pub store: Store,
     pub recent: Arc<Recent>,
     pub snapshot: Arc<ArcSwap<Snapshot>>,
-    handlers: Arc<dyn Handlers>,
-    options: RelayOptions,
+    name: Option<Arc<str>>,
+    dispatcher: Arc<Dispatcher>,
+    poll_interval: Duration,
     /// `None` if the relay has no environment.
     pub known_plugins: Option<KnownPlugins>,
     guard: Guard,
@@ -45,7 +44,7 @@ impl OpenOutbox {
         store: Store,
         guard: Guard,
         plugins: &PluginHost,
-        handlers: Arc<dyn Handlers>,
+        dispatcher: Arc<Dispatcher>,
         config: &Config,
     ) -> Self {
         let recent = Arc::<Recent>::default();
@@ -62,8 +61,9 @@ impl OpenOutbox {
             store,
             recent,
             snapshot: Arc::default(),
-            handlers,
-            options: relay_options(config),
+            name: name.map(Into::into),
+            dispatcher,
+            poll_interval: config.relay.poll_interval,
             known_plugins,
             guard,
             _attached,
@@ -72,12 +72,10 @@ impl OpenOutbox {
 
     /// Builds the delivery loop. `label` can add labels to its metrics.
     pub fn relay(&self, label: impl FnOnce(Metered) -> Metered) -> Relay {
-        let store = Arc::new(label(Metered::new(self.store.outbox.clone(), self.recent.clone())));
-        let draw_jitter = Arc::new(|| Jitter::new(fastrand::f64()));
+        let store = Arc::new(label(Metered::around(self.store.delivery(), self.recent.clone())));
         let guard = self.guard.clone();
         let recent = self.recent.clone();
-        Relay::new(store, self.handlers.clone(), draw_jitter, self.options.clone())
-            .guarded_by(move || check_stamp(guard.clone(), recent.clone()))
+        self.dispatcher.relay(store, self.name.clone()).guarded_by(move || check_stamp(guard.clone(), recent.clone()))
     }
 
     /// Makes the relay wait for `prepare` after a part of the outbox was missing, and shows why it waits.
@@ -103,7 +101,8 @@ impl OpenOutbox {
 
     /// Starts counting, purging and the other maintenance.
     pub fn maintain(&self, tasks: &Tasks, retention: Arc<ArcSwap<Retention>>, gauges: Gauges) {
-        let OpenOutbox { store: Store { admin, outbox, .. }, recent, snapshot, handlers, options, .. } = self;
+        let OpenOutbox { store: Store { admin, outbox, .. }, recent, snapshot, .. } = self;
+        let handlers: Arc<dyn Handlers> = self.dispatcher.clone();
         let cadence = self.cadence();
         tasks.start(|end| {
             let (recent, admin, snapshot, cadence) = (recent.clone(), admin.clone(), snapshot.clone(), cadence(end));
@@ -128,7 +127,7 @@ impl OpenOutbox {
             repaired_endpoints::resume_until(store, routes.clone(), cadence)
         });
         self.start_changing(tasks, move |store, cadence| purge::purge_until(store, retention.clone(), cadence));
-        let poll_interval = options.poll_interval;
+        let poll_interval = self.poll_interval;
         self.start_changing(tasks, move |store, cadence| cancellations::complete_until(store, poll_interval, cadence));
         self.start_changing(tasks, cancellations::purge_replace_keys_until);
         if let Some(known) = self.known_plugins.clone() {

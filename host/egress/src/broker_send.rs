@@ -3,8 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use outboxd_base::plugins::pacing::RequestId;
 use outboxd_brokers::{Broker, Outgoing, Protocol, SendError};
 use outboxd_core::failure::Dependency;
+use outboxd_core::pacing::{Destination, Reply};
 use outboxd_core::{Target, TopicPattern, safe_text};
 
 use crate::broker_ids::SendIds;
@@ -65,7 +67,7 @@ impl CallEgress {
             return script.brokers.answer(name, message);
         }
         let (broker, started) = (self.broker(name)?, Instant::now());
-        let awaited = self.begin_send(name);
+        let awaited = self.begin_send(name, &message.destination).await;
         let sent = broker.send(message).await;
         self.end_send(awaited, std::slice::from_ref(&sent));
         if matches!(sent, Err(SendError::Unavailable(_))) {
@@ -118,7 +120,8 @@ impl CallEgress {
             Ok(broker) => broker,
             Err(error) => return vec![Err(error); messages.len()],
         };
-        let (started, awaited) = (Instant::now(), self.begin_send(name));
+        let awaited = self.begin_send(name, "").await;
+        let started = Instant::now();
         let sent = broker.send_all(messages).await;
         self.end_send(awaited, &sent);
         if sent.iter().any(|one| matches!(one, Err(SendError::Unavailable(_)))) {
@@ -133,13 +136,16 @@ impl CallEgress {
     }
 
     /// A send counts as an effect until it is known to have had none, since the call may end first.
-    fn begin_send(&self, name: &str) -> Awaited {
+    async fn begin_send(&self, name: &str, destination: &str) -> (Awaited, Option<RequestId>) {
+        let paced_as = |key: Option<&str>| Destination::new(Dependency::broker(name), None, destination, key);
+        let turn = self.take_turn(paced_as, true, None).await;
         self.contacts.lock().add(Dependency::broker(name));
         self.effects.fetch_add(1, Ordering::Relaxed);
-        Awaited::new(&self.target_status)
+        (Awaited::new(&self.target_status), turn)
     }
 
-    fn end_send(&self, awaited: Awaited, sent: &[Result<(), SendError>]) {
+    fn end_send(&self, (awaited, turn): (Awaited, Option<RequestId>), sent: &[Result<(), SendError>]) {
+        self.end_turn(turn, reply(sent));
         let seen =
             [Target::Failed, Target::Answered].into_iter().find(|seen| sent.iter().any(|one| target(one) == *seen));
         awaited.end(seen.unwrap_or_default());
@@ -199,6 +205,16 @@ impl CallEgress {
     fn denied(&self, why: String) -> SendError {
         self.note(&EgressError::Denied(why.clone()));
         SendError::Denied(why)
+    }
+}
+
+/// Returns what the results of one request say about the broker's load. It had an effect if any message was stored.
+fn reply(sent: &[Result<(), SendError>]) -> Reply {
+    let replies = || sent.iter().map(|one| one.as_ref().map_or_else(SendError::reply, |()| Reply::Accepted));
+    match replies().next() {
+        Some(first) if replies().all(|reply| reply == first) => first,
+        _ if replies().any(Reply::is_refusal) => Reply::Busy,
+        _ => Reply::Other,
     }
 }
 

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outboxd_base::handler::{CallControl, Handler};
+use outboxd_base::handler::Handler;
+use outboxd_base::plugins::CallControl;
 use outboxd_brokers::Brokers;
 use outboxd_core::{Checkpoint, Claim, Draft, Outcome};
 use outboxd_egress::{BrokerScript, BrokerSend, Exchange, Exchanges, Script, ScriptedReply};
@@ -95,7 +96,7 @@ impl OnePlugin {
         let version = prepare(&sandbox, cache, name, &content, manifest.clone()).await?;
         let loading = started.elapsed();
         let guest = Arc::new(Guest::new(sandbox, Arc::default(), version));
-        Ok(OnePlugin { manifest, digest: content.digest, handler: guest.clone(), guest, brokers, loading })
+        Ok(OnePlugin { manifest, digest: content.digest, handler: Arc::new(guest.clone()), guest, brokers, loading })
     }
 
     /// Calls the plugin with one message, subject to its grants. An error means that the host failed.

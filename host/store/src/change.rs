@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use outboxd_core::failure::Wait;
+use outboxd_core::failure::{Carryover, Wait};
 use outboxd_core::{
     ERROR_BYTES_MAX, LeaseId, MessageId, Order, Rest, RestCause, Settlement, State, Transition, safe_text,
 };
 use serde::Serialize;
 
+use crate::delivery::Notes;
 use crate::retries::UNCALLED;
 use crate::row::milliseconds;
-use crate::{HistoryEntry, Notes, OnDelivered, StoreError};
+use crate::{HistoryEntry, OnDelivered, StoreError};
 
 /// The most of a handler's log that an entry of the history keeps.
 const HISTORY_LOG_BYTES_MAX: usize = 2200;
@@ -68,6 +69,8 @@ pub(crate) struct Entry {
     trace_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) wait: Option<Wait>,
+    #[serde(skip_serializing_if = "Carryover::is_empty")]
+    pub(crate) carryover: Carryover,
     #[serde(skip_serializing_if = "Option::is_none")]
     log: Option<String>,
 }
@@ -88,9 +91,11 @@ impl Change {
         let has_failed = wait.is_some() && cause.is_some_and(|(reason, _)| !UNCALLED.contains(&reason));
         let frees_key = settlement.order.frees_key(transition)
             || (has_failed && settlement.has_key && matches!(settlement.order, Order::Limited { .. }));
+        let carryover = note.map(|note| note.carryover).unwrap_or_default();
+        let is_throttled = has_failed && carryover.throttled > 0;
         // The delay of a released message that keeps its slot already covers the pause.
         let rest = match transition {
-            Transition::Released { .. } if !frees_key => Rest::default(),
+            Transition::Released { .. } if !frees_key && !is_throttled => Rest::default(),
             _ => settlement.rest.clone(),
         };
         let record = &settlement.record;
@@ -121,6 +126,7 @@ impl Change {
                 unanswered: clues.unanswered,
                 trace_id: clues.trace_id,
                 wait,
+                carryover,
                 log: note.and_then(|note| note.log.as_deref()).map(|log| short(log, HISTORY_LOG_BYTES_MAX)),
             },
         }

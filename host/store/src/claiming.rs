@@ -9,20 +9,21 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use async_trait::async_trait;
 use outboxd_core::due_bounds::{DueBounds, Starts};
-use outboxd_core::failure::{Past, Pick, Position};
+use outboxd_core::failure::{Pick, Position, Previous};
 use outboxd_core::{Claim, Lane, Order};
 use parking_lot::Mutex;
 
+use crate::delivery::Claimed;
 use crate::lookahead::{Edge, Lookahead, look};
 use crate::turns::ArrangeMode;
-use crate::{ClaimTerms, Claimed, StoreError};
+use crate::{ClaimTerms, StoreError};
 
 /// While the relay is saturated, keys are arranged once in this many claims. Otherwise a new key would never get a slot
 /// during a backlog.
 const ARRANGE_EVERY: u32 = 16;
 
 /// A claimed message with its past.
-pub(crate) type Taken = (Claim, Past);
+pub(crate) type Taken = (Claim, Previous);
 
 /// What a store keeps from one claim to the next.
 #[derive(Default)]
@@ -57,11 +58,7 @@ pub(crate) trait Claims: Sync {
 }
 
 /// Claims messages. Once one is leased, no error is returned, or its lease would expire.
-pub(crate) async fn claim(
-    store: &impl Claims,
-    lanes: &[Lane],
-    terms: ClaimTerms,
-) -> Result<(Claimed, Vec<Past>), StoreError> {
+pub(crate) async fn claim(store: &impl Claims, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
     let state = store.state();
     let starts = state.bounds_of(lanes);
     let by_key = Vec::from_iter(lanes.iter().filter(|lane| is_by_key(lane) && !terms.only_first()));
@@ -98,8 +95,7 @@ pub(crate) async fn claim(
         bounds.claimed(&lane.topic, found(lane), takes_any);
     }
     claims.sort_by_key(|(claim, _)| claim.message.id);
-    let (claims, pasts) = claims.into_iter().unzip();
-    Ok((Claimed { claims, more }, pasts))
+    Ok(Claimed { claims, more })
 }
 
 /// If a lane returns fewer than could start immediately, this arranges its keys and claims again. Also returns whether a

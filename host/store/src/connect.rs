@@ -44,6 +44,12 @@ impl Store {
         Self::over(store)
     }
 
+    /// Returns the relay's interface to the outbox.
+    #[doc(hidden)]
+    pub fn delivery(&self) -> Arc<dyn crate::delivery::DeliveryStore> {
+        crate::adapt(self.outbox.clone())
+    }
+
     pub(crate) fn over<S: OutboxStore + OutboxAdmin + 'static>(store: Arc<S>) -> Self {
         Store { outbox: store.clone(), admin: store, addresses: Arc::new([]), seen_addresses: SeenAddresses::default() }
     }

@@ -12,8 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use outboxd_core::{Checkpoint, Draft, FollowUp, Held, LeaseStatus, Lineage, Settlement, Transition, binary};
 
+use crate::delivery::Notes;
 use crate::row::fence;
-use crate::{Notes, OutboxAdmin, StoreError};
+use crate::{OutboxAdmin, StoreError};
 
 /// The effects of a batch, each with the lease of its message.
 #[derive(Clone, Default)]

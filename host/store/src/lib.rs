@@ -1,6 +1,6 @@
 //! The outbox table behind two small traits.
 //!
-//! Relays use [`OutboxStore`], people use [`OutboxAdmin`]. Each database has one folder with its own complete
+//! Relays use [`delivery::DeliveryStore`], operators use [`OutboxAdmin`]. Each database has one folder with its own complete
 //! statements, and one test body for each behaviour runs on all of them (`tests/store`).
 //!
 //! Plugins, HTTP and settings are absent on purpose. Producers publish by `outboxd-client`: the store inserts follow-ups
@@ -10,13 +10,17 @@ mod admin;
 mod cancellations;
 mod change;
 mod claiming;
+mod compat;
 mod connect;
 mod connections;
 mod connector;
 mod database;
+#[doc(hidden)]
+pub mod delivery;
 mod deploys;
 mod discovery;
 mod doctor;
+mod due;
 mod effects;
 mod endpoints;
 mod error;
@@ -29,7 +33,6 @@ mod migrate;
 mod mysql;
 mod objects;
 mod options;
-mod outbox;
 mod polling;
 mod postgres;
 mod refusals;
@@ -58,11 +61,15 @@ pub use admin::{
     Changed, Finished, HistoryEntry, KEY_DEPTH_MAX, KeyFilter, KeyState, KeySummary, Listening, MessageDetail,
     MessageFilter, MessageSummary, Operation, OutboxAdmin, Selection, SnapshotHolder, SpacedTopic, TopicStats,
 };
+#[doc(hidden)]
+pub use compat::adapt;
+pub use compat::{Claimed, Note, Notes, OutboxRetries, OutboxStore};
 pub use connect::{Store, primary_url, schema};
 #[doc(hidden)]
 pub use deploys::OutboxDeploys;
 pub use discovery::query_names;
 pub use doctor::{Finding, Verdict, examine};
+pub use due::{Due, DueTopic, Wake};
 pub use endpoints::{
     Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, EndpointTarget, NewEndpoint,
     OutboxEndpoints, new_endpoint_secret,
@@ -74,12 +81,11 @@ pub use migrate::{
     print_migrations, repair,
 };
 pub use options::{Notify, OnDelivered, PasswordSource, Pooler, SqliteSynchronous, StoreOptions, UrlReader};
-pub use outbox::{Claimed, Due, DueTopic, OutboxStore, Wake};
 pub use outboxd_core::TableName;
 pub use postgres::citus;
 #[doc(hidden)]
 pub use postgres::relays::{foreign_relay, name_connections};
-pub use retries::{ClaimTerms, Note, Notes, OutboxRetries, SleeperPage};
+pub use retries::{ClaimTerms, SleeperPage};
 pub use schedules::{OutboxSchedules, StoredSchedule, StoredSchedules, Tick};
 pub use schema::{Migrated, Schema};
 pub use servers::{Prepare, SERVER_CONNECTIONS_MIN, ServerOptions, Servers};

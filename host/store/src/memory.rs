@@ -13,7 +13,7 @@ mod schedules;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use outboxd_core::failure::Wait;
+use outboxd_core::failure::{Carryover, Wait};
 use outboxd_core::{Checkpoint, LeaseId, MessageId, PAYLOAD_BYTES_MAX_DEFAULT, State};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -80,6 +80,7 @@ pub(crate) struct Row {
     history: Vec<HistoryEntry>,
     /// Part of the last entry of `history`.
     wait: Option<Wait>,
+    carryover: Carryover,
     checkpoint: Option<Checkpoint>,
 }
 
@@ -199,6 +200,7 @@ impl Table {
             dead_at: None,
             history: Vec::new(),
             wait: None,
+            carryover: Carryover::default(),
             checkpoint: None,
         };
         self.rows.insert(id, row);
@@ -232,6 +234,7 @@ impl Row {
     fn last_entry(&self) -> Option<String> {
         let mut entry = serde_json::json!(self.history.last().filter(|_| self.reason.is_some())?);
         entry["wait"] = serde_json::json!(self.wait);
+        entry["carryover"] = serde_json::json!(self.carryover);
         Some(entry.to_string())
     }
 }

@@ -1,18 +1,16 @@
-//! The part of a store that the failure policy needs: claims that tell retries from first attempts, results that
-//! record why a message waits, and waking such messages early.
+//! Reads what the failure policy has stored with a message, for claims and for waking it early.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use outboxd_core::failure::{LastAttempt, Past, Pick, Position, Sleeper, Wait};
-use outboxd_core::{Draft, Lane, LeaseStatus, MessageId, Reason, Settlement};
+use outboxd_core::failure::{Carryover, LastAttempt, Past, Pick, Position, Previous, Sleeper, Wait};
+use outboxd_core::{MessageId, Reason};
 use serde::Deserialize;
 
+use crate::StoreError;
+use crate::delivery::{Waiting, WaitingPage};
 use crate::from_row::from_row;
 use crate::row::RowId;
 use crate::text::Text;
-use crate::{Claimed, StoreError};
 
 /// A message that the relay released for one of these reasons has not reached a plugin.
 pub(crate) const UNCALLED: [Reason; 3] = [Reason::Interrupted, Reason::Overload, Reason::Unrouted];
@@ -25,43 +23,7 @@ pub struct ClaimTerms {
     pub pick: Pick,
 }
 
-/// What is written together with a result.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Note {
-    /// Why a retried or released message waits.
-    pub wait: Option<Wait>,
-    /// The events to publish for a dead letter.
-    pub events: Vec<Draft>,
-    /// The last lines that the handler of a failed attempt has logged.
-    pub log: Option<String>,
-}
-
-/// The notes of those results that have one.
-pub type Notes = BTreeMap<MessageId, Note>;
-
-/// Extends [`crate::OutboxStore`], whose `claim`, `settle` and `release` are these operations without their extras.
-#[async_trait]
-pub trait OutboxRetries: Send + Sync {
-    /// Claims messages, and returns the past of each in the same order.
-    async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError>;
-
-    async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError>;
-
-    /// Releases messages. In a topic that is limited by key, one that failed and has a [`Wait`] frees its slot.
-    async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError>;
-
-    /// Lists the topics that are not paused and have a live message, each with the milliseconds for which it has been
-    /// due. A negative number is the time until it will be.
-    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError>;
-
-    /// Reads a page of a topic's pending messages that have failed before and are not due yet, soonest first.
-    async fn sleepers(&self, page: SleeperPage<'_>) -> Result<Vec<Sleeper>, StoreError>;
-
-    /// Makes messages of a topic due now, unless they have moved or are locked. Returns how many it did.
-    async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError>;
-}
-
-/// The bounds of [`OutboxRetries::sleepers`].
+/// The bounds of a page of waiting messages.
 #[derive(Clone, Copy, Debug)]
 pub struct SleeperPage<'a> {
     pub topic: &'a str,
@@ -72,10 +34,6 @@ pub struct SleeperPage<'a> {
 }
 
 impl ClaimTerms {
-    pub(crate) fn any(lease: Duration, lapses_max: u32) -> ClaimTerms {
-        ClaimTerms { lease, lapses_max, pick: Pick::OLDEST }
-    }
-
     pub(crate) fn only_first(self) -> bool {
         self.pick == Pick::FirstAttempts
     }
@@ -96,6 +54,8 @@ struct StoredEntry {
     reason: Option<String>,
     digest: Option<String>,
     wait: Option<Wait>,
+    #[serde(default)]
+    carryover: Carryover,
 }
 
 impl StoredEntry {
@@ -104,10 +64,18 @@ impl StoredEntry {
         serde_json::from_str(json?).ok()
     }
 
+    /// Returns false if the message was moved since, as by a redrive.
+    fn is_due_at(&self, position: Position) -> bool {
+        /// The entry's time and the message's may be read from the clock one after the other. Milliseconds.
+        const SKEW_MS_MAX: u64 = 100;
+        let due_ms = self.wait.map(|wait| self.at_ms.saturating_add_unsigned(wait.delay_ms));
+        due_ms.is_some_and(|due_ms| due_ms.abs_diff(position.due_us / 1000) <= SKEW_MS_MAX)
+    }
+
     fn at(self, now_ms: i64) -> LastAttempt {
         let was_fault = match self.reason.and_then(|reason| reason.parse().ok()) {
             Some(Reason::Trap | Reason::Cpu | Reason::Memory | Reason::Denied) => true,
-            Some(Reason::Retry) => self.result == "released",
+            Some(Reason::Retry) => self.result == "released" && self.carryover.throttled == 0,
             _ => false,
         };
         let (age, digest) = (since(self.at_ms, now_ms), self.digest.map(Into::into));
@@ -119,36 +87,47 @@ fn since(earlier_ms: i64, later_ms: i64) -> Duration {
     Duration::from_millis(later_ms.saturating_sub(earlier_ms).max(0) as u64)
 }
 
-/// Builds a claimed message's past from its columns. `last_entry` is JSON.
-pub(crate) fn past(is_first: bool, last_entry: Option<&str>, expires_at_ms: Option<i64>, now_ms: i64) -> Past {
-    let last = StoredEntry::parse(last_entry).map(|entry| Box::new(entry.at(now_ms)));
-    Past { is_retry: !is_first, last, expires_in: expires_at_ms.map(|at_ms| since(now_ms, at_ms)) }
-}
-
-pub(crate) fn sleeper(position: Position, last_entry: Option<&str>, now_ms: i64) -> Sleeper {
-    /// The entry's time and the message's may be read from the clock one after the other. Milliseconds.
-    const SKEW_MS_MAX: u64 = 100;
-    let is_unmoved = |entry: &StoredEntry| {
-        let due_ms = entry.wait.map(|wait| entry.at_ms.saturating_add_unsigned(wait.delay_ms));
-        due_ms.is_some_and(|due_ms| due_ms.abs_diff(position.due_us / 1000) <= SKEW_MS_MAX)
-    };
-    Sleeper { position, last: StoredEntry::parse(last_entry).filter(is_unmoved).map(|entry| entry.at(now_ms)) }
+/// Reads a claimed message's columns. `last_entry` is JSON.
+pub(crate) fn past(is_first: bool, last_entry: Option<&str>, expires_at_ms: Option<i64>, now_ms: i64) -> Previous {
+    let entry = StoredEntry::parse(last_entry);
+    let carryover = entry.as_ref().map(|entry| entry.carryover).unwrap_or_default();
+    let last = entry.map(|entry| Box::new(entry.at(now_ms)));
+    let past = Past { is_retry: !is_first, last, expires_in: expires_at_ms.map(|at_ms| since(now_ms, at_ms)) };
+    Previous { past, carryover }
 }
 
 from_row! {
     /// A row of `sleepers.sql`.
     pub(crate) struct SleeperRow {
-        id: Text,
-        due_us: i64,
-        last_entry: Option<Text>,
-        now_ms: i64,
+        pub(crate) id: Text,
+        pub(crate) due_us: i64,
+        pub(crate) last_entry: Option<Text>,
+        pub(crate) now_ms: i64,
+        pub(crate) is_wanted: bool,
+        pub(crate) is_at_bound: bool,
     }
 }
 
-pub(crate) fn sleepers(rows: Vec<SleeperRow>) -> Result<Vec<Sleeper>, StoreError> {
-    let read = |row: SleeperRow| {
-        let position = Position { due_us: row.due_us, id: MessageId(row.id.0.uuid()?) };
-        Ok(sleeper(position, row.last_entry.as_ref().map(|text| &*text.0), row.now_ms))
-    };
-    rows.into_iter().map(read).collect()
+impl Waiting {
+    /// Returns the `like` pattern for the reason of such a message.
+    pub(crate) fn reason(self) -> &'static str {
+        if self == Waiting::HeldBack { Reason::Overload.as_str() } else { "%" }
+    }
+
+    pub(crate) fn page(self, rows: Vec<SleeperRow>, limit: u32) -> Result<WaitingPage, StoreError> {
+        let is_full = rows.len() >= limit as usize;
+        let mut page = WaitingPage::default();
+        for row in rows {
+            let position = Position { due_us: row.due_us, id: MessageId(row.id.0.uuid()?) };
+            page.next = (is_full || row.is_at_bound).then_some(position);
+            let entry = StoredEntry::parse(row.last_entry.as_ref().map(|text| &*text.0));
+            let entry = entry.filter(|entry| entry.is_due_at(position));
+            if row.is_wanted
+                && (self == Waiting::Failed || entry.as_ref().is_some_and(|entry| entry.carryover.held_back))
+            {
+                page.messages.push(Sleeper { position, last: entry.map(|entry| entry.at(row.now_ms)) });
+            }
+        }
+        Ok(page)
+    }
 }

@@ -4,13 +4,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route, Scaling};
-use outboxd_core::failure::{CallDetails, Contacts, Dependency, Fault, Past};
+use outboxd_base::plugins::pacing::Paced;
+use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler, PluginLimits, Route, Scaling};
+use outboxd_core::failure::{Contacts, Dependency, Fault, Previous};
+use outboxd_core::pacing::{Destination, Reply};
 use outboxd_core::{BatchLimits, Blame, Claim, Health, Outcome, Reason, Target};
 use tokio::time::{Instant, sleep};
 
 use super::plan::{CALM, Kind, Trouble};
 use super::rules::{Call, Journal};
+use crate::assembly::Routes;
 
 pub const RETRY_AFTER: Duration = Duration::from_secs(20);
 const CALL: Duration = Duration::from_millis(20);
@@ -47,55 +50,72 @@ impl Folder {
     }
 }
 
-impl Handlers for Folder {
+impl Routes for Folder {
     fn route(&self, _: &str) -> Option<Route> {
         let (plan, version) = (&self.journal.plan, self.current());
         Some(Route {
             plugin: "shop".into(),
             handler: version.clone(),
             policy: Arc::new(plan.policy()),
-            concurrency: CONCURRENCY,
-            batch: plan.has_batches.then_some(BatchLimits { count: 10, bytes: 1 << 20, wait: Duration::ZERO }),
+            limits: PluginLimits {
+                concurrency: CONCURRENCY,
+                scaling: (!plan.has_batches).then_some(Scaling { deadline: DEADLINE, instance_bytes: 1 }),
+                // Each message of such a batch makes a request of its own.
+                pacing: plan.has_batches.then_some(false),
+                batch: plan.has_batches.then_some(BatchLimits { count: 10, bytes: 1 << 20, wait: Duration::ZERO }),
+                ..PluginLimits::default()
+            },
             order: plan.order,
             spacing: Duration::ZERO,
-            rate: None,
             admission: version.health.lock().expect("not poisoned").admission(Instant::now().into_std()),
         })
     }
 
-    fn plugins(&self) -> usize {
-        1
-    }
-
-    fn scaling(&self, _: &str) -> Option<Scaling> {
-        Some(Scaling { deadline: DEADLINE, instance_bytes: 1 })
-    }
-
-    fn digest(&self, _: &str) -> Option<Arc<str>> {
+    fn digest(&self) -> Option<Arc<str>> {
         Some(self.current().digest.clone())
     }
 }
 
 #[async_trait]
 impl Handler for Version {
-    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
-        self.attempt(claim, &Past::default(), call).await.0
+    fn threads(&self) -> Option<tokio::runtime::Handle> {
+        None
     }
 
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, _: CallControl) -> (Handled, CallDetails) {
+    async fn attempt(&self, claim: &Arc<Claim>, Previous { past, .. }: &Previous, control: CallControl) -> CallResult {
         let (at, (kind, partner)) = (self.journal.now(), self.journal.message(claim.message.id));
         let kind = if kind == Kind::HangsWhenRetried && past.is_retry { Kind::Hangs } else { kind };
         let trouble = if partner == 0 { self.journal.plan.trouble.at(at) } else { Trouble::None };
         let thrown = Fault { is_new_message: past.is_new_to(&self.digest), ..Fault::on(claim.message.id) };
+        let mut turn = None;
+        if let Some(pacing) = &control.pacing {
+            let to = Destination::new(Dependency::origin(&partner), None, "", claim.message.key.as_deref());
+            tokio::select! {
+                biased;
+                request = pacing.begin(to, true, false, DEADLINE / 2) => turn = Some((pacing, request)),
+                () = pacing.held_back() => return CallResult { paced: pacing.finish(false), ..Handled::new(Outcome::Success).into() },
+            }
+        }
         let mut contacts = Contacts::default();
         let (handled, had_effects) = self.call(kind, partner, trouble, thrown, &mut contacts).await;
         if handled.outcome == Outcome::Success {
             self.health.lock().expect("not poisoned").succeeded();
         }
         let (succeeded, retry_after) = (handled.outcome == Outcome::Success, handled.retry_after);
-        let call = Call { at, attempt: claim.attempt.0, had_effects, succeeded, retry_after };
+        let reply = handled.http_status.map_or(Reply::Other, |status| Reply::of_http(status, retry_after.is_some()));
+        let paced = turn
+            .inspect(|(pacing, request)| pacing.end(*request, reply))
+            .map(|(pacing, _)| pacing.finish(false))
+            .unwrap_or_default();
+        let call = Call {
+            at,
+            attempt: claim.attempt.0,
+            had_effects: had_effects && paced != Paced::Throttled,
+            succeeded,
+            retry_after,
+        };
         self.journal.called(claim.message.id, call);
-        (Handled { digest: Some(self.digest.clone()), ..handled }, CallDetails { contacts, log: None })
+        CallResult { contacts, had_effects, paced, ..Handled { digest: Some(self.digest.clone()), ..handled }.into() }
     }
 }
 

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_core::{Jitter, Order, PAYLOAD_BYTES_MAX_DEFAULT};
-use outboxd_relay::concurrency::ObservedHandlers;
-use outboxd_relay::delivery::{Relay, RelayOptions};
+use outboxd_relay::delivery::{Dispatcher, RelayOptions};
 use outboxd_store::{MemoryMessage, MemoryStore, OnDelivered, OutboxAdmin};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -14,14 +13,13 @@ use super::HOUR;
 use super::plan::{CALM, Kind, Plan, Trouble};
 use super::plugin::Folder;
 use super::rules::{Journal, Outcomes};
+use crate::assembly::{MEMORY_BUDGET, Routed, simulate};
 use crate::faults::Dice;
 
 const BURST: usize = 200;
 
 pub fn run(plan: &Plan) -> Outcomes {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
-    runtime.block_on(async {
+    simulate(async {
         let store = Arc::new(MemoryStore::new(PAYLOAD_BYTES_MAX_DEFAULT, OnDelivered::Delete));
         let world = World { store, journal: Arc::new(Journal::new(*plan)), dice: Dice::new(plan.seed) };
         let (ids, ()) = tokio::join!(world.publish(), world.serve());
@@ -59,8 +57,8 @@ impl World {
         if self.journal.plan.has_automatic_concurrency {
             options.concurrency = RelayOptions::AUTOMATIC;
         }
-        let handlers = ObservedHandlers::new(Arc::new(Folder::new(self.journal.clone())), &options, u64::MAX);
-        let relay = Relay::new(self.store.clone(), Arc::new(handlers), jitter, options);
+        let plugins = Arc::new(Routed(Folder::new(self.journal.clone())));
+        let relay = Dispatcher::new(plugins, options.settings(MEMORY_BUDGET), jitter).relay(self.store.clone(), None);
         let shutdown = CancellationToken::new();
         let token = shutdown.clone();
         tokio::spawn(async move { relay.run(token).await });

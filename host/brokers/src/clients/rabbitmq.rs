@@ -268,7 +268,7 @@ fn unroutable(message: &Outgoing) -> SendError {
 
 /// Other queues of the exchange may have taken the message.
 fn rejected(message: &Outgoing) -> SendError {
-    SendError::Unknown(format!("a queue of {:?} is full or has failed", message.destination))
+    SendError::Unknown(format!("a queue of {:?} is full or has failed", message.destination)).throttled_if(true)
 }
 
 fn properties(message: &Outgoing) -> Result<BasicProperties, SendError> {

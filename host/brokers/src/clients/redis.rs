@@ -181,7 +181,7 @@ impl Redis {
             // A right that a script lacks is an `ERR`.
             (Some("NOPERM" | "NOAUTH" | "WRONGTYPE" | "ERR"), _) => SendError::Denied(why),
             (None | Some("MOVED" | "ASK"), Some(denial)) => denial,
-            (Some(_), _) => SendError::Unavailable(why),
+            (Some(code), _) => SendError::Unavailable(why).throttled_if(matches!(code, "OOM" | "BUSY")),
             (None, None) => SendError::Unknown(why),
         }
     }

@@ -76,7 +76,7 @@ impl Ended<'_> {
         let jitter = draw();
         let transition = decide(self.outcome.clone(), retry_after, self.attempt, self.policy, jitter);
         let mut transition = self.claim.order.after_rest(transition, rest.time);
-        let (lead, requested) = (self.past.lead().min(self.policy.backoff.max), self.requested(&rest));
+        let (lead, requested) = (self.lead(), self.requested(&rest));
         let (after, plain, earliest, releases) = match &mut transition {
             Transition::Delivered | Transition::Dead { .. } => return Conclusion { transition, rest, wait: None },
             // Nothing advances a final attempt, and it makes up for the earlier ones that were.
@@ -140,6 +140,12 @@ impl Ended<'_> {
         rest
     }
 
+    /// Returns how far the message is ahead of its plain schedule, within what the current policy could have caused.
+    pub(super) fn lead(&self) -> Duration {
+        let attempts = if matches!(self.claim.order, Order::ByKey { .. }) { self.policy.max_attempts } else { 1 };
+        self.past.lead().min(self.policy.backoff.max.saturating_mul(attempts))
+    }
+
     fn is_plugins_fault(&self) -> bool {
         matches!(self.outcome, Outcome::Fault { blame: Blame::Plugin, .. })
     }
@@ -157,7 +163,7 @@ impl Ended<'_> {
     }
 
     /// Returns the delay that the plugin, the target or a rate limit requires.
-    fn requested(&self, rest: &Rest) -> Duration {
+    pub(super) fn requested(&self, rest: &Rest) -> Duration {
         let paused = if rest.cause == Some(RestCause::Failures) { self.spacing } else { rest.time };
         self.asked().max(self.retry_after).unwrap_or_default().min(self.policy.backoff.max).max(paused)
     }
@@ -176,12 +182,12 @@ impl Ended<'_> {
         self.before_expiry(outage.saturating_mul(OUTAGE_FACTOR).min(longest).mul_f64(0.5 + jitter.share() / 2.0))
     }
 
-    fn before_expiry(&self, delay: Duration) -> Duration {
+    pub(super) fn before_expiry(&self, delay: Duration) -> Duration {
         self.past.expires_in.map_or(delay, |left| delay.min(left.saturating_sub(self.took) / 2))
     }
 }
 
-fn milliseconds(time: Duration) -> u64 {
+pub(super) fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -33,6 +33,19 @@ impl Dependency {
         Dependency::named(format_args!("endpoint {id}"))
     }
 
+    /// Returns a part of this one, such as a path of an origin.
+    pub(crate) fn part(self, name: &str) -> Dependency {
+        let mut hash = Fnv1a(self.0);
+        // Hashing cannot fail.
+        let _ = hash.write_str(" ").and_then(|()| hash.write_str(name));
+        Dependency(hash.0)
+    }
+
+    /// Returns the combination of two.
+    pub(crate) fn with(self, other: Dependency) -> Dependency {
+        Dependency(self.0.rotate_left(5) ^ other.0)
+    }
+
     fn named(name: fmt::Arguments<'_>) -> Dependency {
         let mut hash = Fnv1a(0x811c_9dc5);
         // Hashing cannot fail.
@@ -50,7 +63,7 @@ impl Write for Fnv1a {
     }
 }
 
-/// What the relay learns about a call beside its outcome, whose released type cannot grow.
+/// What a program's own handler reports about a call beside its outcome.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CallDetails {
     pub contacts: Contacts,

@@ -10,12 +10,16 @@
 //! 5. When a cause has recovered, the messages that failed for it are retried ([`Sleepers`]).
 //! 6. No message is dead-lettered sooner than its retry policy implies ([`Wait`]).
 //! 7. Whatever waits is visible: it is `pending` or `held`, and its history says why.
+//! 8. A message that its target would accept isn't notably later than in a plain queue.
+//! 9. A target that says "slow down" is obeyed ([`crate::pacing`]), and a throttled call uses no attempt.
 
 mod conclude;
 mod dead_letter;
 mod dependency;
 mod health;
+mod off_schedule;
 mod outages;
+mod previous;
 mod share;
 mod sleepers;
 mod streak;
@@ -25,7 +29,11 @@ pub use conclude::{Conclusion, Ended};
 pub use dead_letter::{dead_letter_event, is_dead_letter_event};
 pub use dependency::{CallDetails, Contacts, Dependency};
 pub use health::{Admission, Fault, Health};
+#[doc(hidden)]
+pub use off_schedule::{HELD_BACK, HOLD_MAX};
 pub use outages::{Outage, Outages};
+#[doc(hidden)]
+pub use previous::{Carryover, Previous};
 pub use share::{Pick, RetryShare, retry_slots};
 pub use sleepers::{Position, Sleeper, Sleepers};
 pub use streak::Streak;

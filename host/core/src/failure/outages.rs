@@ -87,6 +87,12 @@ impl Outages {
         ended
     }
 
+    /// Returns whether every call that used the dependency has failed for a while.
+    #[doc(hidden)]
+    pub fn is_down(&self, plugin: &str, cause: Dependency, now: Instant) -> bool {
+        self.plugins.get(plugin).and_then(|records| records.get(&cause)).is_some_and(|record| record.is_down(now))
+    }
+
     /// Notes that a message has been waiting for `age` for a dependency that was down, perhaps for another relay.
     pub(super) fn adopt(&mut self, plugin: &Arc<str>, cause: Dependency, age: Duration, now: Instant) {
         let Some(record) = self.record(plugin, cause, now) else { return };

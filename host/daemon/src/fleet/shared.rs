@@ -8,7 +8,7 @@ use outboxd_base::handler::Handlers;
 use outboxd_base::schedule::Schedule;
 use outboxd_core::connection::SeenAddresses;
 use outboxd_plugin::PluginHost;
-use outboxd_relay::delivery::{Relay, Slots, Stopped};
+use outboxd_relay::delivery::{Dispatcher, Relay, Stopped};
 use outboxd_relay::metrics::FleetMetrics;
 use outboxd_store::{Notify, Prepare, ServerOptions, Servers, Store, StoreError, StoreOptions};
 use tokio::time::timeout;
@@ -36,7 +36,7 @@ pub struct Shared {
     servers: Servers,
     /// The addresses that plugins cannot reach. Every connection attempt adds to them.
     databases: SeenAddresses,
-    slots: Slots,
+    dispatcher: Arc<Dispatcher>,
 }
 
 impl Shared {
@@ -51,7 +51,7 @@ impl Shared {
             plugins: delivery.plugins.clone(),
             servers: Servers::new(ServerOptions { connections_max, poll_interval }),
             databases: delivery.databases.clone(),
-            slots: Slots::new(crate::options::relay_options(config).calls_max()),
+            dispatcher: delivery.dispatcher.clone(),
         })
     }
 
@@ -91,7 +91,8 @@ impl Shared {
         self.prepare(outbox).await?;
         guard.check_at_start().await?;
         self.databases.add(store.addresses.iter().copied());
-        Ok(OpenOutbox::new(Some(&outbox.name), store, guard, &self.plugins, self.handlers.clone(), &self.config).await)
+        Ok(OpenOutbox::new(Some(&outbox.name), store, guard, &self.plugins, self.dispatcher.clone(), &self.config)
+            .await)
     }
 
     /// A role that may not migrate, or a table that stays locked, stops no outbox whose schema is new enough to deliver.
@@ -120,7 +121,7 @@ impl Shared {
     }
 
     pub fn relay(&self, outbox: &OpenOutbox, name: &Arc<str>) -> Relay {
-        outbox.relay(|metered| metered.in_fleet(&self.metrics, name.clone())).sharing(&self.slots, name.clone())
+        outbox.relay(|metered| metered.in_fleet(&self.metrics, name.clone()))
     }
 
     fn guarded(&self, options: StoreOptions) -> StoreOptions {

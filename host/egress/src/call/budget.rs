@@ -38,7 +38,8 @@ pub struct Shared {
     /// The customer endpoint that the message is for.
     pub(crate) recipient: Option<Arc<Recipient>>,
     /// All messages of a batch call.
-    batch: OnceLock<Arc<[Arc<Claim>]>>,
+    pub(crate) batch: OnceLock<Arc<[Arc<Claim>]>>,
+    pub(crate) pacing: OnceLock<Arc<outboxd_base::plugins::pacing::CallPacing>>,
     /// The call's deadline, which includes time spent waiting.
     pub ends: Instant,
     pub deadline: Duration,
@@ -67,6 +68,8 @@ pub struct Shared {
     pub(crate) contacts: Mutex<Contacts>,
     /// Counts the requests and broker messages that may have changed something at their target.
     pub(crate) effects: AtomicU32,
+    /// Counts those of them that their target rejected as invalid.
+    pub(crate) rejected: AtomicU32,
     pub(crate) last_response: LastResponse,
     pub(crate) target_status: Arc<Mutex<TargetStatus>>,
 }
@@ -94,6 +97,7 @@ impl CallEgress {
             claim,
             recipient,
             batch: OnceLock::new(),
+            pacing: OnceLock::new(),
             ends: Instant::now() + limits.deadline,
             deadline: limits.deadline,
             requests_left: AtomicU32::new(limits.requests),
@@ -113,6 +117,7 @@ impl CallEgress {
             unavailable: Mutex::default(),
             contacts: Mutex::default(),
             effects: AtomicU32::new(0),
+            rejected: AtomicU32::new(0),
             last_response: LastResponse::default(),
             target_status: Arc::default(),
         }))

@@ -95,8 +95,17 @@ impl CallEgress {
     /// Returns whether the call may have changed something at a target. The host can't tell what raw TCP does, so any
     /// byte counts.
     pub fn had_effects(&self) -> bool {
-        self.effects.load(Ordering::Relaxed) > 0
-            || (self.grants_tcp() && self.upload_left.load(Ordering::Relaxed) < self.upload_max)
+        self.effects.load(Ordering::Relaxed) > 0 || self.may_have_used_tcp()
+    }
+
+    /// Returns whether the call sent nothing, or only what its target rejected as invalid.
+    #[doc(hidden)]
+    pub fn is_repeatable(&self) -> bool {
+        self.effects.load(Ordering::Relaxed) <= self.rejected.load(Ordering::Relaxed) && !self.may_have_used_tcp()
+    }
+
+    pub(crate) fn may_have_used_tcp(&self) -> bool {
+        self.grants_tcp() && self.upload_left.load(Ordering::Relaxed) < self.upload_max
     }
 
     /// Takes the list of what the call has used.

@@ -12,4 +12,5 @@ pub(crate) mod gateway;
 pub(crate) mod idempotency;
 pub(crate) mod last_response;
 pub(crate) mod limits;
+mod pacing;
 pub(crate) mod target_health;

@@ -13,7 +13,7 @@ use super::error::EgressError;
 /// What one response says about the health of its target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Signal {
-    target: Target,
+    pub(crate) target: Target,
     /// The wait before the next try. None after a success.
     pub(crate) retry_after: Option<Duration>,
 }
@@ -88,7 +88,7 @@ pub(crate) struct TargetStatus {
 
 impl TargetStatus {
     /// Records the result of a request. `Unseen` changes nothing.
-    fn update(&mut self, signal: impl Into<Signal>) {
+    pub(crate) fn update(&mut self, signal: impl Into<Signal>) {
         let Signal { target, retry_after } = signal.into();
         self.retry_after = self.retry_after.max(retry_after);
         match target {

@@ -110,6 +110,7 @@ impl CallEgress {
                 }
                 // The target had closed the idle connection.
                 Sent::Unwritten(unwritten, _) if was_kept => {
+                    self.effects.fetch_sub(u32::from(!unwritten.method().is_safe()), Ordering::Relaxed);
                     request = *unwritten;
                     continue;
                 }

@@ -1,11 +1,13 @@
 //! Checks a request against the policy and budget, fills in its secrets and sends it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
 use http::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue, USER_AGENT};
 use http::{Method, Request, Response, StatusCode};
 use outboxd_core::failure::Dependency;
+use outboxd_core::pacing::{self, Reply};
 use outboxd_core::{Contact, Target, is_credential_name};
 use secrecy::ExposeSecret;
 use tokio::sync::OwnedSemaphorePermit;
@@ -249,6 +251,11 @@ impl CallEgress {
         let endpoint = request.extensions().get::<ToEndpoint>().cloned();
         let (target, credential) = self.dependencies(&destination, request.uri().path(), endpoint.as_ref());
         credential.into_iter().chain([target]).for_each(|dependency| self.contacts.lock().add(dependency));
+        let paced_as = |key: Option<&str>| match endpoint {
+            Some(_) => pacing::Destination::endpoint(target),
+            None => pacing::Destination::new(target, credential, request.uri().path(), key),
+        };
+        let turn = self.take_turn(paced_as, !method.is_safe(), waits.until).await;
         let awaited = Awaited::new(&self.target_status);
         let sent = self.round_trip(&destination, request.map(|()| body), waits).await;
         let is_unauthorized = match &sent {
@@ -262,7 +269,11 @@ impl CallEgress {
                 if let Some(ToEndpoint(endpoint)) = &endpoint {
                     *endpoint.contact.lock() = Contact::Status(status);
                 }
-                awaited.end(Signal::of(response.status(), response.headers(), SystemTime::now()));
+                let signal = Signal::of(response.status(), response.headers(), SystemTime::now());
+                self.end_turn(turn, Reply::of_http(status, signal.retry_after.is_some()));
+                let is_invalid = matches!(status, 400 | 413 | 415 | 422) && !method.is_safe();
+                self.rejected.fetch_add(is_invalid.into(), Ordering::Relaxed);
+                awaited.end(signal);
                 end(listed, response.status());
                 debug!(%method, %destination, status, ms = started.elapsed().as_millis() as u64, "{method} {destination} responded {status}");
             }
@@ -272,6 +283,7 @@ impl CallEgress {
                 self.note_about(error, if endpoint.is_some() { Asked::Endpoint } else { Asked::Host(&host) });
                 // A refusal says nothing about this target's health, and must not overwrite an earlier result.
                 awaited.end(Target::Unseen);
+                self.end_turn(turn, Reply::Other);
                 record.fail(error);
                 end(listed, error);
                 debug!(%method, %destination, "{method} {destination} got no response: {error}");

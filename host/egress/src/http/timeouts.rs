@@ -6,6 +6,7 @@ use tokio::time::Instant;
 
 use super::body::BodyWaits;
 
+const MARGIN_MAX: Duration = Duration::from_secs(2);
 const WAIT_MIN: Duration = Duration::from_millis(1);
 
 /// The timeouts that a guest has set.
@@ -33,19 +34,20 @@ pub struct Waits {
 }
 
 impl Waits {
-    /// For a call with this `deadline`, which `ends` then. A target has two thirds of the deadline if the guest sets no
-    /// timeout: the rest is left to report its silence.
+    /// For a call with this `deadline`, which `ends` then. If the guest sets no timeout, a target has all of the deadline but a
+    /// margin, in which the guest can report its silence.
     pub fn new(timeouts: Timeouts, deadline: Duration, ends: Instant) -> Self {
         let Timeouts { connect, first_byte, between_bytes, total } = timeouts;
-        let part = |wish: Option<Duration>| wish.or(total).unwrap_or(deadline * 2 / 3).min(deadline).max(WAIT_MIN);
+        let margin = MARGIN_MAX.min(deadline / 3);
+        let part = |wish: Option<Duration>| wish.or(total).unwrap_or(deadline - margin).min(deadline).max(WAIT_MIN);
         Waits {
             // A target that cannot be reached is reported as such, and not as a plugin that missed its deadline.
-            connect: part(connect).min(deadline * 5 / 6),
+            connect: part(connect.or(total).or(Some(deadline * 2 / 3))).min(deadline * 5 / 6),
             first_byte: part(first_byte),
             between_bytes: part(between_bytes),
             until: total.map(|_| Instant::now() + part(None)),
-            receipt_until: ends - deadline / 6,
-            upload_until: ends - deadline / 30,
+            receipt_until: ends - margin / 2,
+            upload_until: ends - margin / 10,
         }
     }
 

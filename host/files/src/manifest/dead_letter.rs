@@ -1,22 +1,10 @@
 //! Parses `retry.dead_letter_topic`, which gets an event for each of the plugin's dead letters.
-//!
-//! It is read by itself, because [`super::Manifest`] is released and cannot get another field.
 
 use outboxd_base::toml_reader::Reader;
 use outboxd_core::CopyTopic;
 use outboxd_core::{Draft, TopicPattern};
 
 const KEY: &str = "dead_letter_topic";
-
-/// Returns the key of a manifest and its text that requires the insert privilege, if there is one.
-pub fn inserting_key(manifest: &super::Manifest, text: &str) -> Option<&'static str> {
-    manifest.inserts_by().or(dead_letter_topic(text).map(|_| "[retry] dead_letter_topic"))
-}
-
-/// Returns the dead-letter topic of a manifest that has been parsed without an error.
-pub fn dead_letter_topic(manifest: &str) -> Option<String> {
-    read(&Reader::parse("", manifest).ok()?)
-}
 
 pub(super) fn read(reader: &Reader) -> Option<String> {
     let retry = reader.section("retry");
@@ -33,7 +21,7 @@ pub(super) fn read(reader: &Reader) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::manifest::dead_letter_topic;
     use crate::manifest::tests::parse;
 
     #[test]

@@ -1,17 +1,10 @@
 //! Parses `[grants.endpoints]` and `[endpoints.signature]`, which say where and how requests to customers are sent.
-//!
-//! They are read by themselves, because [`super::Manifest`] is released and cannot get another field.
 
 use outboxd_base::toml_reader::Reader;
 use outboxd_core::endpoint_rules::RESERVED_HEADERS;
 use outboxd_egress::{EndpointOptions, HeaderName, SignatureFormat, SignatureTemplate};
 
 use super::networks;
-
-/// Returns the options of a manifest that has been parsed without an error.
-pub fn endpoint_options(manifest: &str) -> EndpointOptions {
-    Reader::parse("", manifest).map(|reader| read(&reader)).unwrap_or_default()
-}
 
 pub(super) fn read(reader: &Reader) -> EndpointOptions {
     let mut options = EndpointOptions::default();

@@ -1,13 +1,14 @@
 //! `NAME.toml`, the manifest of a plugin: its topics, grants, limits and settings.
 
 mod batch;
+mod compat;
 mod credentials;
 mod dead_letter;
 mod endpoint_options;
 mod endpoints;
+mod extras;
 mod grants;
 mod order;
-mod read_secrets;
 mod rollout;
 mod schedules;
 mod settings;
@@ -19,11 +20,12 @@ use std::time::Duration;
 use outboxd_base::schedule::Schedule;
 use outboxd_core::{Backoff, BatchLimits, EndpointPolicy, Order, Rate, RetryPolicy, Subscription, TopicPattern};
 
+pub use self::compat::{dead_letter_topic, endpoint_options, read_secrets};
 pub use self::credentials::credential_allowlist;
-pub use self::dead_letter::{dead_letter_topic, inserting_key};
-pub use self::endpoint_options::endpoint_options;
+#[doc(hidden)]
+pub use self::extras::ManifestExtras;
+pub use self::extras::inserting_key;
 pub use self::grants::{Ceiling, Grants, destinations, networks, peers};
-pub use self::read_secrets::read_secrets;
 pub use self::rollout::Rollout;
 use crate::embedded::builtin;
 use crate::limits::{Limits, MEMORY_BYTES_MAX};
@@ -135,7 +137,7 @@ impl Manifest {
         };
         let mut grants = grants::grants(&reader.section("grants"), ceiling);
         // A plugin that may read a secret can also sign with it.
-        for name in read_secrets::read(reader) {
+        for name in ManifestExtras::read(reader).read_secrets {
             grants.secrets.entry(name).or_default();
         }
         if profile == Profile::Minimal && !grants.tcp.is_empty() {
@@ -164,8 +166,6 @@ impl Manifest {
             batch: None,
             settings: settings::read(reader),
         };
-        dead_letter::read(reader);
-        endpoint_options::read(reader);
         if sends_only_email(reader, &manifest.grants) && !reader.section("limits").has("deadline") {
             manifest.limits.deadline = EMAIL_DEADLINE_DEFAULT.min(ceiling.deadline);
         }

@@ -3,7 +3,7 @@
 //! These functions return no error to the guest. A handler could ignore one, and its message would then be delivered
 //! without the follow-up.
 
-use outboxd_base::handler::CheckpointError;
+use outboxd_base::plugins::CheckpointError;
 
 /// Why the host ended a call during `publish`, `save` or `saved`.
 #[derive(Debug, thiserror::Error)]

@@ -13,7 +13,7 @@ use outboxd_egress::secrets::Secrets;
 use outboxd_files::{MANIFEST_BYTES_MAX, check_name, has_code, read_regular, valid_name};
 use toml::{Table, Value};
 
-use crate::manifest::{Ceiling, Manifest, dead_letter_topic};
+use crate::manifest::{Ceiling, Manifest, ManifestExtras};
 use crate::serving::Declared;
 
 /// A manifest's errors are truncated to this length. Characters.
@@ -114,7 +114,7 @@ impl ManifestRules {
             Err(error) => (String::new(), Err(invalid(error.to_string()))),
         };
         let declared = match &manifest {
-            Ok(manifest) => Declared::of(stem, manifest, dead_letter_topic(&text)),
+            Ok(manifest) => Declared::of(stem, manifest, ManifestExtras::of(&text).dead_letter_topic),
             Err(_) => guess(valid_name(stem), &text),
         };
         let destination = manifest.as_ref().ok().map(|manifest| Destination {

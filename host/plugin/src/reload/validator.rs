@@ -15,7 +15,7 @@ use super::state::Files;
 use super::{built_in, overrides};
 use crate::cache::Cache;
 use crate::compile::{Content, check_kind};
-use crate::manifest::{Manifest, Profile, dead_letter_topic, endpoint_options, inserting_key, read_secrets};
+use crate::manifest::{Manifest, ManifestExtras, Profile, inserting_key};
 use crate::rejection::Rejection;
 use crate::runtime::engine::is_nearly_full;
 use crate::runtime::threads::while_loading;
@@ -194,12 +194,13 @@ async fn instantiate(
         manifest.profile = Profile::Std;
     }
     let text = content.manifest.as_deref().unwrap_or_default();
+    let extras = ManifestExtras::of(text);
     let mut code = GuestCode::link(sandbox, component, &script, name, &content.digest, &manifest)?;
-    code.setup.gateway = code.setup.gateway.with_endpoints(endpoint_options(text));
+    code.setup.gateway = code.setup.gateway.with_endpoints(extras.endpoint_options.clone());
     if builtin::reuses_instances_by_default(text) {
         code.setup.reuse = Reuse::Stateless;
     }
-    code.setup.secrets.readable = read_secrets(text).into();
+    code.setup.secrets.readable = extras.read_secrets.clone().into();
     if let Some(secret) = code.setup.secrets.readable.iter().find(|secret| !sandbox.secrets.readable().contains(secret))
     {
         return Err(format!(
@@ -210,7 +211,7 @@ async fn instantiate(
     code.test_start(sandbox).await?;
     let overrides = sandbox.secrets.overrides().get(name);
     let proof = Proof::of(name, &content.digest, overrides.map_or("", String::as_str));
-    let mut version = Version::new(name, manifest, dead_letter_topic(text), code, proof);
+    let mut version = Version::new(name, manifest, extras, code, proof);
     version.as_written = overrides.and_then(|_| overrides::as_written(&format!("{name}.toml"), name, text).ok());
     Ok(Arc::new(version))
 }

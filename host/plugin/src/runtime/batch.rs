@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use futures::FutureExt;
-use outboxd_base::handler::CallControl;
+use outboxd_base::plugins::CallControl;
 use outboxd_core::{Blame, Claim, Clues, Outcome};
 use outboxd_egress::Gateway;
 use wasmtime::component::ComponentExportIndex;
@@ -32,6 +32,8 @@ pub(crate) struct BatchReport {
     /// Whether one message, or the size of the batch, may have caused the failures of the others: the call did not
     /// return, the host refused it something, or a request timed out.
     pub(crate) needs_split: bool,
+    /// Whether it sent nothing, or its target or handler rejected it as invalid.
+    pub(crate) is_repeatable: bool,
 }
 
 /// The verdict on one message of a batch.
@@ -46,7 +48,7 @@ pub(crate) struct Judged {
 impl BatchReport {
     /// Presents an ordinary call as a batch of one.
     pub(crate) fn of_single(call: Report) -> BatchReport {
-        BatchReport { each: vec![Judged::like(&call)], call, needs_split: false }
+        BatchReport { each: vec![Judged::like(&call)], call, needs_split: false, is_repeatable: false }
     }
 
     /// Turns the report on a batch of one into that of an ordinary call.
@@ -117,7 +119,12 @@ async fn call(
     gateway: Option<Arc<Gateway>>,
 ) -> BatchReport {
     let (setup, allowed) = (&code.setup, code.setup.limits.deadline);
-    let bounds = CallBounds { cpu, deadline: Instant::now() + allowed, stop: control.stop.clone() };
+    let bounds = CallBounds {
+        cpu,
+        deadline: Instant::now() + allowed,
+        stop: control.stop.clone(),
+        pacing: control.pacing.clone(),
+    };
     let input = CallInput::of_batch(claims.clone(), bounds.clone(), control);
     let texts: Vec<_> = claims.iter().map(|claim| (claim.message.id.to_string(), headers_of(claim))).collect();
     let messages: Vec<Message<'_>> =
@@ -129,6 +136,7 @@ async fn call(
     };
     instance.store.data().output.mute_stderr(code.is_noisy.load(Ordering::Relaxed));
     let mut answers = None;
+    let mut is_rejected = false;
     let ended = {
         let host_call = instance.store.data().host_call.clone();
         let work = pin!(async {
@@ -136,6 +144,7 @@ async fn call(
             let function = started.get_typed_func::<(&[Message<'_>],), Answers>(&mut *store, handle)?;
             let (returned,) = function.call_async(store, (messages.as_slice(),)).await?;
             if returned.is_empty() && messages.len() > 1 {
+                is_rejected = true;
                 wasmtime::bail!(
                     "rejected the whole batch of {}; a relay splits it to find the bad message",
                     messages.len()
@@ -153,6 +162,7 @@ async fn call(
     let state = instance.store.data();
     let egress = &state.call.egress;
     let (has_answered, was_refused) = (answers.is_some(), egress.has_refused());
+    let is_repeatable = is_rejected || egress.is_repeatable();
     let (each, needs_split) = match answers {
         Some(answers) => {
             let seen = observe(state, false, allowed);
@@ -169,10 +179,10 @@ async fn call(
             (claims.iter().map(|_| Judged::like(&call)).collect(), is_suspect)
         }
     };
-    if has_answered && !is_dry_run && !was_refused {
+    if has_answered && !is_dry_run && !was_refused && !call.paced.is_held_back() {
         code.idle.put_back(sandbox, setup.reuse, instance);
     } else {
         instance.dispose();
     }
-    BatchReport { call, each, needs_split }
+    BatchReport { call, each, needs_split, is_repeatable }
 }

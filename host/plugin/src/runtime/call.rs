@@ -7,8 +7,9 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
-use outboxd_base::handler::CallControl;
+use futures::future::{BoxFuture, OptionFuture};
+use outboxd_base::plugins::CallControl;
+use outboxd_base::plugins::pacing::Paced;
 use outboxd_core::failure::Contacts;
 use outboxd_core::{Claim, Draft, Outcome, Target};
 use outboxd_egress::{Gateway, SentKeys};
@@ -43,6 +44,7 @@ pub(crate) struct Report {
     pub(crate) pause_key: Option<Duration>,
     pub(crate) target: Target,
     pub(crate) contacts: Contacts,
+    pub(crate) paced: Paced,
     /// The call may have changed something outside the relay.
     pub(crate) had_effects: bool,
     /// It has spent most of its time waiting for a core.
@@ -125,7 +127,7 @@ async fn call(
     let setup = &code.setup;
     let started = Instant::now();
     let deadline = started + setup.limits.deadline;
-    let bounds = CallBounds { cpu, deadline, stop: control.stop };
+    let bounds = CallBounds { cpu, deadline, stop: control.stop, pacing: control.pacing };
     let input = CallInput {
         claim: Some(claim.clone()),
         batch: None,
@@ -154,7 +156,11 @@ async fn call(
     let has_answered = matches!(ended, Ended::Answered(_));
     let report = report(&mut instance.store, ended, &bounds, code, allowed);
     // An instance that was refused something gets no other message.
-    if has_answered && !is_dry_run && instance.store.data().call.egress.refusal().is_none() {
+    if has_answered
+        && !is_dry_run
+        && !report.paced.is_held_back()
+        && instance.store.data().call.egress.refusal().is_none()
+    {
         code.idle.put_back(sandbox, setup.reuse, instance);
     } else {
         instance.dispose();
@@ -192,7 +198,7 @@ async fn run_once<T>(
 ) -> Result<T, String> {
     let setup = &code.setup;
     let deadline = Instant::now() + setup.limits.deadline;
-    let bounds = CallBounds { cpu, deadline, stop: CancellationToken::new() };
+    let bounds = CallBounds { cpu, deadline, stop: CancellationToken::new(), pacing: None };
     let input = CallInput {
         claim: None,
         batch: None,
@@ -237,6 +243,7 @@ pub(super) async fn run(
             Ok(Err(panic)) => Ended::Panicked(panic_text(panic.as_ref())),
         },
         () = bounds.stop.cancelled() => Ended::Stopped,
+        Some(()) = OptionFuture::from(bounds.pacing.as_ref().map(|pacing| pacing.held_back())) => Ended::Stopped,
     }
 }
 
@@ -289,6 +296,7 @@ pub(super) fn report(
         pause_key: call.context.pause_key,
         target: call.egress.target(),
         contacts: call.egress.take_contacts(),
+        paced: call.egress.finish_pacing(),
         had_effects: seen.had_effects,
         was_starved: bounds.cpu.waited() > allowed / 2,
         retry_after: call.egress.retry_after(),

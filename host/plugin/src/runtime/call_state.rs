@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use outboxd_base::endpoints::Recipient;
-use outboxd_base::handler::{CallControl, Checkpoints};
+use outboxd_base::plugins::pacing::CallPacing;
+use outboxd_base::plugins::{CallControl, Checkpoints};
 use outboxd_base::redact::Redactor;
 use outboxd_core::{Claim, Lineage, Message, Subscription, TopicPattern};
 use outboxd_egress::{CallEgress, Gateway, SendIds, SentKeys};
@@ -148,6 +149,9 @@ impl Call {
     fn new(setup: &CallSetup, gateway: Arc<Gateway>, redactor: Redactor, input: CallInput) -> Call {
         let CallInput { claim, batch, bounds, checkpoints, outbox, recipient } = input;
         let egress = CallEgress::new(gateway, &setup.limits, redactor, claim.clone(), recipient);
+        if let Some(pacing) = &bounds.pacing {
+            egress.set_pacing(pacing.clone());
+        }
         if let Some(batch) = &batch {
             egress.set_batch(batch.clone());
         }
@@ -174,6 +178,7 @@ pub(crate) struct CallBounds {
     pub(crate) cpu: Arc<CpuMeter>,
     pub(crate) deadline: Instant,
     pub(crate) stop: CancellationToken,
+    pub(crate) pacing: Option<Arc<CallPacing>>,
 }
 
 /// The reason why the host interrupted a guest.

@@ -1,18 +1,17 @@
-//! Delivers one batch. If its call fails as a whole, the halves are called again until the bad message is alone.
-//!
-//! Only the failure of a call with one message is recorded for that message and for the plugin's health. A retry of the
-//! whole batch is recorded for all, except for those that it would dead-letter.
+//! Delivers one batch. If its call fails as a whole and had no effect, the halves are called again until the bad message is
+//! alone. If it may have had an effect, its messages use an attempt, and get smaller batches for the next one.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
+use futures::future::OptionFuture;
 use futures::stream::FuturesUnordered;
 use metrics::counter;
-use outboxd_base::handler::{CallControl, Handled};
-use outboxd_core::failure::CallDetails;
+use outboxd_base::plugins::pacing::Paced;
+use outboxd_base::plugins::{CallControl, CallResult, Handled};
 use outboxd_core::failure::Past;
-use outboxd_core::{Bisection, Blame, Claim, Outcome, Reason, Target, one_line};
+use outboxd_core::{BatchLimits, Bisection, Blame, Claim, Outcome, Reason, Target, one_line};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -77,8 +76,18 @@ impl Delivery<'_> {
         for stopped in part.extract_if(.., |member| member.control.stop.is_cancelled()) {
             stopped.respond(Called::without_call(interrupted().outcome));
         }
+        let gate = part.first().and_then(|member| member.control.batch_gate.clone());
+        let _permit = match OptionFuture::from(gate.as_ref().map(|gate| gate.enter())).await {
+            Some(Err(outcome)) => {
+                return part.into_iter().for_each(|member| member.respond(Called::without_call(outcome.clone())));
+            }
+            permit => permit,
+        };
         let Some(called) = call_until_stopped(self.sandbox, self.version, &part).await else { return };
-        let BatchReport { call, each, needs_split } = match called {
+        let BatchReport { call, each, needs_split, is_repeatable } = match called {
+            Ok(report) if report.call.paced.is_held_back() => {
+                return part.into_iter().for_each(|member| member.respond(Called::held_back(report.call.paced)));
+            }
             Ok(report) => report,
             Err(error) => {
                 tracing::error!("a batch of {} messages: {error}", part.len());
@@ -101,7 +110,13 @@ impl Delivery<'_> {
         // If the handler reports a refusal that its only message caused, the plugin and the target are working.
         let has_returned = call.verdict.outcome == Outcome::Success && call.target != Target::Failed;
         let is_explained = |judged: &Judged| has_returned && judged.verdict.evidence == Evidence::None;
-        if !needs_split && is_retried_as_a_whole(&failed, &call, count) {
+        if count > 1 && (call.paced != Paced::No || !is_repeatable) && needs_split {
+            retry_smaller(version, failed, &call, count);
+        } else if !needs_split
+            && is_repeatable
+            && call.paced == Paced::No
+            && is_retried_as_a_whole(&failed, &call, count)
+        {
             self.isolate_last_attempts(failed, call);
         } else if !needs_split || (count == 1 && failed.iter().all(|(_, judged)| is_explained(judged))) {
             failed.into_iter().for_each(|(member, judged)| member.record(version, judged, &call, count));
@@ -168,10 +183,23 @@ impl Delivery<'_> {
             let blame = if is_counted { Blame::Message } else { Blame::Plugin };
             let outcome = Outcome::Fault { reason, error: error.clone(), blame };
             let handled = Handled { digest: Some(version.digest().clone()), ..Handled::new(outcome) };
-            let details = CallDetails { contacts: call.contacts.clone(), log: None };
+            let result = CallResult { contacts: call.contacts.clone(), ..handled.into() };
             // They share the evidence, or a canary would count them as calls that went well.
-            member.respond(Called { handled, evidence: last.evidence, details });
+            member.respond(Called { result, evidence: last.evidence });
         }
+    }
+}
+
+/// Fails the messages of a call that can't be repeated at once. For the plugin's health, that is one fault.
+fn retry_smaller(version: &Version, failed: Vec<(Member, Judged)>, call: &Report, count: usize) {
+    for (index, (member, mut judged)) in failed.into_iter().enumerate() {
+        let evidence = judged.verdict.evidence;
+        if index > 0 {
+            judged.verdict.evidence = Evidence::None;
+        }
+        let batch_max = (call.paced != Paced::Throttled).then(|| BatchLimits::after_failure_of(count));
+        let result = CallResult { batch_max, ..member.result(version, judged, call, count) };
+        member.respond(Called { result, evidence });
     }
 }
 
@@ -190,7 +218,9 @@ async fn call_until_stopped(
     part: &[Member],
 ) -> Option<Result<BatchReport, String>> {
     let stop = CancellationToken::new();
-    let control = CallControl { stop: stop.clone(), checkpoints: None, ..part.first()?.control.clone() };
+    let first = &part.first()?.control;
+    let pacing = first.pacing.as_ref().map(|pacing| Arc::new(pacing.for_batch()));
+    let control = CallControl { stop: stop.clone(), checkpoints: None, pacing, ..first.clone() };
     let claims = part.iter().map(|member| member.claim.clone()).collect();
     let mut call = std::pin::pin!(version.code.call_batch(sandbox, claims, control, None));
     let mut stops = FuturesUnordered::new();
@@ -208,8 +238,13 @@ async fn call_until_stopped(
 impl Member {
     /// Responds with the verdict of a call that had `count` messages, and counts it for the plugin's health.
     fn record(self, version: &Version, judged: Judged, call: &Report, count: usize) {
+        let evidence = judged.verdict.evidence;
+        let result = self.result(version, judged, call, count);
+        self.respond(Called { result, evidence });
+    }
+
+    fn result(&self, version: &Version, judged: Judged, call: &Report, count: usize) -> CallResult {
         let Judged { verdict, clues, .. } = judged;
-        let evidence = verdict.evidence;
         // The last response may be about other messages. It must not pause a delivered one's key, or fill its history.
         let is_concerned = count == 1 || verdict.outcome != Outcome::Success;
         let handled = Handled {
@@ -226,8 +261,14 @@ impl Member {
             // The log of a larger batch is about other messages too, which may be another tenant's.
             _ => call.log.clone().filter(|_| count == 1),
         };
-        let details = CallDetails { contacts: call.contacts.clone(), log };
-        self.respond(Called { handled, evidence, details });
+        CallResult {
+            handled,
+            contacts: call.contacts.clone(),
+            log,
+            had_effects: call.had_effects,
+            paced: call.paced,
+            batch_max: None,
+        }
     }
 
     pub(super) fn respond(self, called: Called) {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler};
-use outboxd_core::failure::{CallDetails, Past};
+use outboxd_base::plugins::{CallControl, CallResult, Handler};
+use outboxd_core::failure::Previous;
 use outboxd_core::{Blame, Claim, Outcome};
 use tokio::runtime::Handle;
 
@@ -34,17 +34,16 @@ pub(super) struct CanaryHandler {
 
 #[async_trait]
 impl Handler for CanaryHandler {
-    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
-        self.attempt(claim, &Past::default(), call).await.0
-    }
-
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, CallDetails) {
+    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
         let id = claim.message.id;
         if !self.canary.trial.takes(id, fastrand::f64()) {
-            return self.stable.attempt(claim, past, call).await;
+            return self.stable.attempt(claim, previous, call).await;
         }
-        let Called { mut handled, evidence, details } = self.candidate.call(claim, past, call).await;
-        if let Outcome::Fault { blame, .. } = &mut handled.outcome
+        let Called { mut result, evidence } = self.candidate.call(claim, previous, call).await;
+        if result.paced.is_held_back() {
+            return result;
+        }
+        if let Outcome::Fault { blame, .. } = &mut result.handled.outcome
             && evidence == Evidence::Fault
         {
             // A canary's fault does not use an attempt. The message is retried on the running version.
@@ -55,7 +54,7 @@ impl Handler for CanaryHandler {
             let end = self.end.clone();
             tokio::task::spawn_blocking(move || end(decision));
         }
-        (handled, details)
+        result
     }
 
     fn threads(&self) -> Option<Handle> {

@@ -5,10 +5,10 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use outboxd_base::handler::CallControl;
-use outboxd_core::failure::{Past, retry_slots};
+use outboxd_base::plugins::CallControl;
+use outboxd_core::failure::{Previous, retry_slots};
 use outboxd_core::{BatchLimits, Blame, Claim, Outcome, Reason};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, oneshot};
@@ -19,11 +19,15 @@ use super::called::Called;
 use super::version::Version;
 use crate::runtime::Sandbox;
 
+/// Under a shared limit, messages are claimed for a start time, which would lapse during a long wait.
+const SHARED_LIMIT_WAIT_MAX: Duration = Duration::from_millis(20);
+
 /// What the messages of a batch have in common. Retries stay apart, since they may be what makes a call fail or hang.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Kind {
     outbox: Option<Arc<str>>,
     is_retry: bool,
+    count_max: usize,
 }
 
 /// The open batches of one plugin version.
@@ -65,17 +69,30 @@ impl Collector {
     }
 
     /// Delivers a message as part of a batch.
-    pub(super) async fn call(self: &Arc<Self>, claim: &Arc<Claim>, past: &Past, control: CallControl) -> Called {
+    pub(super) async fn call(
+        self: &Arc<Self>,
+        claim: &Arc<Claim>,
+        previous: &Previous,
+        control: CallControl,
+    ) -> Called {
         let (respond, response) = oneshot::channel();
-        self.join(Member { claim: claim.clone(), past: past.clone(), control, respond, last_retry: None });
+        let count_max = self.limits.count_for(
+            claim.attempt,
+            self.version.manifest.retry.max_attempts,
+            previous.carryover.batch_max,
+        );
+        let kind = Kind { outbox: control.outbox.clone(), is_retry: previous.past.is_retry, count_max };
+        self.join(
+            kind,
+            Member { claim: claim.clone(), past: previous.past.clone(), control, respond, last_retry: None },
+        );
         response.await.unwrap_or_else(|_| {
             let error = "outboxd itself failed during a batch, please report it".into();
             Called::without_call(Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host })
         })
     }
 
-    fn join(self: &Arc<Self>, member: Member) {
-        let kind = Kind { outbox: member.control.outbox.clone(), is_retry: member.past.is_retry };
+    fn join(self: &Arc<Self>, kind: Kind, member: Member) {
         let size = member.claim.message.bytes();
         let mut open = self.open.lock();
         let close = |open: &mut HashMap<Kind, Arc<Batch>>| {
@@ -88,6 +105,8 @@ impl Collector {
         }
         let batch = open.entry(kind.clone()).or_insert_with(|| {
             let (batch, wait) = (Arc::<Batch>::default(), member.control.batch_wait.clone());
+            let wait_max = member.control.batch_gate.as_ref().map_or(Duration::MAX, |_| SHARED_LIMIT_WAIT_MAX);
+            let wait = wait.map(|until| (self.limits.wait.min(wait_max), until));
             self.sandbox.threads().spawn(self.clone().run(kind.clone(), batch.clone(), wait));
             batch
         });
@@ -99,19 +118,19 @@ impl Collector {
             members.push(member);
             *bytes += size;
             // The relay claims only as many messages of the usual size as fit.
-            members.len() >= self.limits.fitting(bytes.div_ceil(members.len()))
+            members.len() >= self.limits.fitting(bytes.div_ceil(members.len())).min(kind.count_max)
         };
         if is_full {
             close(&mut open);
         }
     }
 
-    /// Delivers a batch once it is full or has waited long enough. It keeps growing until a call is free. `wait` is its
+    /// Delivers a batch once it is full or has waited long enough. It keeps growing until a call is free. `wait` ends with its
     /// first member's [`CallControl::batch_wait`].
-    async fn run(self: Arc<Self>, kind: Kind, batch: Arc<Batch>, wait: Option<CancellationToken>) {
+    async fn run(self: Arc<Self>, kind: Kind, batch: Arc<Batch>, wait: Option<(Duration, CancellationToken)>) {
         let opened = Instant::now();
-        if let Some(wait) = wait {
-            wait.run_until_cancelled(tokio::time::timeout(self.limits.wait, batch.ready.notified())).await;
+        if let Some((wait, until)) = wait {
+            until.run_until_cancelled(tokio::time::timeout(wait, batch.ready.notified())).await;
         }
         let _retry_call = if kind.is_retry { Some(self.retry_calls.acquire().await) } else { None };
         let _call = self.calls.acquire().await;

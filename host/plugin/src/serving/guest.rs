@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler};
-use outboxd_core::failure::{CallDetails, Past};
+use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
+use outboxd_core::failure::{Past, Previous};
 use outboxd_core::{Blame, Claim, FollowUp, Outcome, Reason};
 use tokio::runtime::Handle;
 
@@ -26,13 +26,8 @@ pub(crate) struct Guest {
 
 #[async_trait]
 impl Handler for Guest {
-    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
-        self.attempt(claim, &Past::default(), call).await.0
-    }
-
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, CallDetails) {
-        let Called { handled, details, .. } = self.call(claim, past, call).await;
-        (handled, details)
+    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
+        self.call(claim, previous, call).await.result
     }
 
     fn threads(&self) -> Option<Handle> {
@@ -46,30 +41,32 @@ impl Guest {
     }
 
     /// Calls the plugin with one message.
-    pub(super) async fn call(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> Called {
+    pub(super) async fn call(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> Called {
         let proof = &self.version.proof;
         let outbox = if proof.is_stored() { None } else { self.outboxes.get(&call.outbox) };
         // Boxed, so that the calls of a proven version stay small.
         if let Some(outbox) = &outbox {
             Box::pin(proof.look_up(&self.outboxes, outbox)).await;
         }
-        let called = self.call_and_judge(claim, past, call).await;
-        if let Some(outbox) = outbox.filter(|_| called.handled.outcome == Outcome::Success) {
+        let called = self.call_and_judge(claim, previous, call).await;
+        if let Some(outbox) = outbox.filter(|_| called.result.handled.outcome == Outcome::Success) {
             Box::pin(proof.store(&self.version.name, &outbox)).await;
         }
         called
     }
 
-    async fn call_and_judge(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> Called {
+    async fn call_and_judge(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> Called {
         if let Err(paced) = self.version.admit(claim) {
             return Called::without_call(paced);
         }
         if let Some(collector) = &self.collector {
-            return collector.call(claim, past, call).await;
+            return collector.call(claim, previous, call).await;
         }
         let called = self.version.code.call(&self.sandbox, claim.clone(), call, None).await;
         let digest = Some(self.version.digest().clone());
+        let past = &previous.past;
         match called {
+            Ok(report) if report.paced.is_held_back() => Called::held_back(report.paced),
             Ok(report) if is_relays_fault(&report, past) => {
                 let error = "the call reached its deadline while it waited for a CPU core".into();
                 Called::without_call(Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host })
@@ -90,13 +87,14 @@ impl Guest {
                     follow_ups: report.published.into_iter().map(FollowUp::New).collect(),
                     has_checkpoint: report.saved.is_some(),
                 };
-                Called { handled, evidence, details: CallDetails { contacts: report.contacts, log: report.log } }
+                let Report { contacts, log, had_effects, paced, .. } = report;
+                Called { result: CallResult { handled, contacts, log, had_effects, paced, batch_max: None }, evidence }
             }
             Err(error) => {
                 tracing::error!(message.id = %claim.message.id, "message {}: {error}", claim.message.id);
                 let outcome = Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host };
                 let mut called = Called::without_call(outcome);
-                called.handled.digest = digest;
+                called.result.handled.digest = digest;
                 called
             }
         }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
-use outboxd_base::handler::{Handler, Handlers, Route, Scaling};
+use outboxd_base::plugins::{Handler, PluginLimits, PluginStatus, Plugins, Route, Scaling};
 use outboxd_base::schedule::Schedule;
 use outboxd_core::endpoint_rules::TEST_TOPIC;
 use outboxd_core::{Admission, BatchLimits, CopyTopic, Order, RetryPolicy, Subscription, TopicPattern};
@@ -217,13 +217,28 @@ impl Registry {
             plugin: FAN_OUT_PLUGIN.into(),
             handler,
             policy: self.fan_out_policy.clone(),
-            concurrency: self.default_concurrency.max(1),
-            batch: None,
+            limits: PluginLimits {
+                concurrency: self.default_concurrency.max(1),
+                pacing: Some(false),
+                ..PluginLimits::default()
+            },
             order,
             spacing: Duration::ZERO,
-            rate: None,
             admission: Admission::Open,
         }
+    }
+
+    /// An SMTP server has a fixed number of connections, for which further calls would only wait.
+    fn scaling_of(&self, version: &Version) -> Option<Scaling> {
+        let manifest = &version.manifest;
+        let sends_email = manifest
+            .grants
+            .brokers
+            .keys()
+            .any(|broker| self.sandbox.protocol_of(broker) == Some(outboxd_brokers::Protocol::Smtp));
+        let is_fixed = manifest.concurrency.is_some() || manifest.batch.is_some() || sends_email;
+        (!is_fixed)
+            .then(|| Scaling { deadline: manifest.limits.deadline, instance_bytes: version.usage.recent_memory() })
     }
 
     /// Promotes the canary, or rolls it back until its file changes.
@@ -257,7 +272,7 @@ impl Registry {
     }
 }
 
-impl Handlers for Registry {
+impl Plugins for Registry {
     fn route(&self, topic: &str) -> Option<Route> {
         let set = self.set.load();
         if topic == TEST_TOPIC
@@ -282,17 +297,28 @@ impl Handlers for Registry {
             plugin: plugin.version.name.clone(),
             handler: plugin.handler.clone(),
             policy: plugin.policy.clone(),
-            concurrency: if is_throttled { 1 } else { plugin.concurrency },
-            batch: plugin.batch().filter(|_| !is_throttled),
+            limits: PluginLimits {
+                concurrency: if is_throttled { 1 } else { plugin.concurrency },
+                scaling: self.scaling_of(&plugin.version).filter(|_| !is_throttled),
+                batch: plugin.batch().filter(|_| !is_throttled),
+                rate: plugin.version.manifest.rate,
+                // A canary that joins a limit must not send without it.
+                shared: plugin
+                    .version
+                    .extras
+                    .shared_limit
+                    .clone()
+                    .or_else(|| plugin.newest().extras.shared_limit.clone()),
+                pacing: plugin.version.extras.pacing,
+            },
             order: plugin.version.manifest.order,
             spacing: plugin.version.manifest.spacing,
-            rate: plugin.version.manifest.rate,
             admission: plugin.version.admission(),
         };
         Some(self.keep_order(topic, route))
     }
 
-    fn plugins(&self) -> usize {
+    fn count(&self) -> usize {
         let plugins = &self.set.load().plugins;
         let has_fan_out = plugins
             .iter()
@@ -308,13 +334,13 @@ impl Handlers for Registry {
     fn dead_letter_topics(&self, topic: &str) -> Vec<String> {
         let set = self.set.load();
         if let Some(owner) = self.owner(topic, &set) {
-            return Vec::from_iter(owner.version.dead_letter_topic.clone());
+            return Vec::from_iter(owner.version.extras.dead_letter_topic.clone());
         }
         let live = set.plugins.iter().filter(|plugin| plugin.subscriptions().any(|wanted| wanted.matches(topic)));
         let declared = self.declared.load();
         let others = declared.iter().filter(|other| other.subscribes_to(topic) && set.find(&other.name).is_none());
         let topics = live
-            .filter_map(|plugin| plugin.version.dead_letter_topic.clone())
+            .filter_map(|plugin| plugin.version.extras.dead_letter_topic.clone())
             .chain(others.filter_map(|other| other.dead_letter_topic.clone()));
         Vec::from_iter(BTreeSet::from_iter(topics))
     }
@@ -327,19 +353,12 @@ impl Handlers for Registry {
         self.is_loading.load(Relaxed)
     }
 
-    /// An SMTP server has a fixed number of connections, for which further calls would only wait.
     fn scaling(&self, name: &str) -> Option<Scaling> {
-        let set = self.set.load();
-        let version = &set.plugins.iter().find(|plugin| *plugin.version.name == *name)?.version;
-        let manifest = &version.manifest;
-        let sends_email = manifest
-            .grants
-            .brokers
-            .keys()
-            .any(|broker| self.sandbox.protocol_of(broker) == Some(outboxd_brokers::Protocol::Smtp));
-        let is_fixed = manifest.concurrency.is_some() || manifest.batch.is_some() || sends_email;
-        (!is_fixed)
-            .then(|| Scaling { deadline: manifest.limits.deadline, instance_bytes: version.usage.recent_memory() })
+        self.scaling_of(&self.set.load().find(name)?.version)
+    }
+
+    fn statuses(&self) -> Vec<PluginStatus> {
+        Vec::new()
     }
 
     /// A canary's schedules apply at once. Ticks may be its only messages, and too few to promote it in years.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler};
-use outboxd_core::failure::{CallDetails, Past};
+use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
+use outboxd_core::failure::Previous;
 use outboxd_core::{Blame, Claim, CopyTopic, KeyBacklog, Outcome, Reason};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -26,18 +26,14 @@ pub(super) struct AfterFormerNames {
 
 #[async_trait]
 impl Handler for AfterFormerNames {
-    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
-        self.attempt(claim, &Past::default(), call).await.0
-    }
-
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, CallDetails) {
+    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
         if let Some(outbox) = self.outboxes.get(&call.outbox)
             && let Err(error) = self.check_is_next(claim, &outbox).await
         {
             let released = Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host };
-            return (Handled::new(released), CallDetails::default());
+            return Handled::new(released).into();
         }
-        self.inner.attempt(claim, past, call).await
+        self.inner.attempt(claim, previous, call).await
     }
 
     fn threads(&self) -> Option<Handle> {

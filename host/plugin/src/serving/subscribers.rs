@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler};
+use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
+use outboxd_core::failure::Previous;
 use outboxd_core::{
     Blame, Claim, CopyTopic, FollowUp, Lineage, Order, Outcome, Reason, Spreading, Subscription, TopicPattern,
 };
@@ -181,12 +182,16 @@ impl FanOut {
 
 #[async_trait]
 impl Handler for FanOut {
-    async fn handle(&self, claim: &Arc<Claim>, _: CallControl) -> Handled {
+    async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, _: CallControl) -> CallResult {
         let copies = if Lineage::of(&claim.message) == Lineage::Original { &self.of_original } else { &self.of_copy };
         if copies.is_empty() {
             let error = "no plugin handles this copy, and the subscribers of its topic already got the original".into();
-            return Handled::new(Outcome::Fault { reason: Reason::Unrouted, error, blame: Blame::Host });
+            return Handled::new(Outcome::Fault { reason: Reason::Unrouted, error, blame: Blame::Host }).into();
         }
-        Handled { follow_ups: copies.clone(), ..Handled::new(Outcome::Success) }
+        Handled { follow_ups: copies.clone(), ..Handled::new(Outcome::Success) }.into()
+    }
+
+    fn threads(&self) -> Option<tokio::runtime::Handle> {
+        None
     }
 }

@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::proof::Proof;
 use super::usage::Usage;
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, ManifestExtras};
 use crate::runtime::call::Report;
 use crate::runtime::{Evidence, GuestCode, Verdict};
 
@@ -19,8 +19,7 @@ use crate::runtime::{Evidence, GuestCode, Verdict};
 pub(crate) struct Version {
     pub(crate) name: Arc<str>,
     pub(crate) manifest: Manifest,
-    /// The manifest's `retry.dead_letter_topic`.
-    pub(crate) dead_letter_topic: Option<String>,
+    pub(crate) extras: ManifestExtras,
     /// The manifest without its overrides from outboxd.toml, if it has any. Test cases use its settings and grants.
     pub(crate) as_written: Option<Manifest>,
     pub(crate) code: Arc<GuestCode>,
@@ -44,14 +43,14 @@ impl Version {
     pub(crate) fn new(
         name: &str,
         manifest: Manifest,
-        dead_letter_topic: Option<String>,
+        extras: ManifestExtras,
         code: Arc<GuestCode>,
         proof: Proof,
     ) -> Version {
         Version {
             name: name.into(),
             manifest,
-            dead_letter_topic,
+            extras,
             as_written: None,
             code,
             previous: OnceLock::new(),

@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_base::endpoints::Endpoints;
-use outboxd_base::handler::{CallControl, Checkpoints as _, Handled, Handlers, Route};
-use outboxd_core::failure::{CallDetails, Conclusion, Contacts, Ended, Outage, Outages, Past};
+use outboxd_base::plugins::pacing::{CallPacing, Paced};
+use outboxd_base::plugins::{BatchGate, CallControl, CallResult, Checkpoints as _, Handled, Plugins, Route};
+use outboxd_core::concurrency::CallEnd;
+use outboxd_core::failure::{Carryover, Conclusion, Dependency, Ended, HELD_BACK, Outages, Previous};
 use outboxd_core::{
-    AttemptRecord, Blame, Claim, Held, Jitter, Order, Outcome, Reason, RetryPolicy, Settlement, Transition, admit,
-    one_line,
+    AttemptRecord, Blame, Claim, CopyTopic, Held, Jitter, Order, Outcome, Reason, RetryPolicy, Settlement, Target,
+    Transition, admit,
 };
-use outboxd_store::{Note, OutboxStore};
+use outboxd_store::delivery::{DeliveryStore, Note};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -22,12 +24,17 @@ use tracing::{Instrument as _, Span};
 
 use super::batch::{Holds, PendingResult, Slot};
 use super::checkpoints::LeasedCheckpoints;
+use super::conclusion::{conclude, report};
 use super::leases::{FinalLease, HeldLease, Leases};
-use super::plugins::{Plugins, Worker};
 use super::publishing::{FollowUpBuffer, Publishing, dead_letter_events};
-use super::recovery::{Recovery, now};
+use super::recovery::Recovery;
 use super::results::{FLUSH_AT, FLUSH_AT_KEYED, FLUSH_IMMEDIATELY, Results};
-use super::retries::{HeldRetry, RetryCounts};
+use super::slots::{OutboxSlots, SharedBatches, Worker};
+use super::waker::Waker;
+use crate::capacity::Finished;
+
+/// A message that has waited in memory for longer is checked again before its call.
+const UNCHECKED_WAIT_MAX: Duration = Duration::from_secs(1);
 
 pub const STOPPED: &str = "the relay stopped before the attempt started";
 
@@ -39,15 +46,17 @@ pub struct Attempts {
     /// The outbox's name, if the relay has several.
     pub outbox: Option<Arc<str>>,
     pub span: Span,
-    pub store: Arc<dyn OutboxStore>,
+    pub store: Arc<dyn DeliveryStore>,
     pub endpoints: Arc<dyn Endpoints>,
-    pub handlers: Arc<dyn Handlers>,
-    pub plugins: Arc<Plugins<Leased>>,
+    pub plugins: Arc<dyn Plugins>,
+    pub slots: OutboxSlots<Leased>,
+    /// Whether a plugin is paced unless its manifest says otherwise.
+    pub paces_by_default: bool,
     pub leases: Arc<Leases>,
     pub results: Results,
     pub follow_ups: FollowUpBuffer,
     pub outages: Arc<Mutex<Outages>>,
-    pub retries: Arc<RetryCounts>,
+    pub waker: Arc<Waker>,
     /// `None` if nothing would wake a message early. No retry is slowed then.
     pub recovery: Option<Arc<Recovery>>,
     /// The relay's runtime, as opposed to the one that runs plugins.
@@ -77,51 +86,56 @@ impl Attempts {
         }
     }
 
-    /// Makes an attempt and submits its result. If `route` is an outcome, that outcome is submitted without calling the
-    /// plugin. Returns whether the plugin was called.
+    /// Makes an attempt and submits its result.
+    ///
+    /// A message of a batch has no `buffer_slot` until after its call. Otherwise a few hung batches would fill the buffer and
+    /// stop all plugins. Claims still pause while the buffer is full.
     pub async fn attempt(
         self: &Arc<Self>,
-        leased: Leased,
-        route: Result<Route, Outcome>,
-        buffer_slot: OwnedSemaphorePermit,
-        worker: &Worker<Leased>,
-    ) -> bool {
-        let mut attempted = match route {
-            _ if self.stopping.is_cancelled() => Attempted::not_called(host_fault(Reason::Interrupted, STOPPED.into())),
-            Ok(route) => self.call(&leased, route).await,
-            Err(later) => Attempted::not_called(later),
-        };
-        let was_called = attempted.called.is_some();
-        if !attempted.handled.follow_ups.is_empty() {
-            let bytes = FollowUpBuffer::bytes(&attempted.handled.follow_ups, &leased.claim.message);
+        mut leased: Leased,
+        route: &Route,
+        worker: &mut Worker<Leased>,
+    ) -> Finished<Leased> {
+        let mut attempted = self.call(&leased, route, worker).await;
+        if let Paced::HeldBack(pace) = attempted.result.paced {
+            metrics::counter!("outboxd_held_back_total", "plugin" => route.plugin.clone()).increment(1);
+            if route.limits.batch.is_none() {
+                leased.buffer_slot = None;
+                return Finished::HeldBack(leased, pace);
+            }
+            attempted.held_back = Some((pace, route.policy.pause));
+        }
+        let finished = attempted.end(&leased).map_or(Finished::NotCalled, Finished::Called);
+        if !attempted.result.handled.follow_ups.is_empty() {
+            let bytes = FollowUpBuffer::bytes(&attempted.result.handled.follow_ups, &leased.claim.message);
             attempted.room = match self.follow_ups.try_take(bytes) {
-                // Other outboxes need the worker, and this one's database may be frozen.
-                None if self.plugins.is_shared() => {
+                None if !self.may_block_worker() => {
                     let attempts = self.clone();
                     self.spawn(async move {
                         attempted.room = Some(attempts.follow_ups.take(bytes).await);
-                        attempts.finish(leased, attempted, buffer_slot, None);
+                        attempts.finish_when_buffered(leased, attempted, None);
                     });
-                    return was_called;
+                    return finished;
                 }
                 None => Some(self.follow_ups.take(bytes).await),
                 room => room,
             };
         }
-        self.finish(leased, attempted, buffer_slot, Some(worker));
-        was_called
+        self.finish_when_buffered(leased, attempted, Some(worker));
+        finished
     }
 
-    /// Makes an attempt that takes its slot in the result buffer only after the call. Otherwise a few hung batches would
-    /// fill the buffer and stop all plugins. Claims still pause while the buffer is full.
-    pub async fn attempt_in_batch(self: &Arc<Self>, leased: Leased, route: Route, worker: &Worker<Leased>) -> bool {
-        let attempted = match self.stopping.is_cancelled() {
-            true => Attempted::not_called(host_fault(Reason::Interrupted, STOPPED.into())),
-            false => self.call(&leased, route).await,
-        };
-        let was_called = attempted.called.is_some();
-        self.finish_when_buffered(leased, attempted, Some(worker));
-        was_called
+    /// Returns false if other outboxes need the workers, since this one's database may be frozen.
+    pub fn may_block_worker(&self) -> bool {
+        self.outbox.is_none()
+    }
+
+    /// Releases a message until its turn at a pace, which is expected `within` this time.
+    pub fn hold_back(self: &Arc<Self>, leased: Leased, pace: Dependency, within: Duration) {
+        let mut attempted = Attempted::not_called(host_fault(Reason::Overload, HELD_BACK.into()));
+        attempted.held_back = Some((pace, within));
+        attempted.policy = leased.route.as_ref().map_or(attempted.policy, |route| route.policy.clone());
+        self.finish_when_buffered(leased, attempted, None);
     }
 
     /// Submits an outcome without calling the plugin, once the result buffer has a slot.
@@ -151,15 +165,19 @@ impl Attempts {
     }
 
     /// Calls the plugin. Every failure is returned as an outcome.
-    async fn call(&self, leased: &Leased, route: Route) -> Attempted {
-        let Leased { claim, past, lease, .. } = leased;
+    async fn call(&self, leased: &Leased, route: &Route, worker: &mut Worker<Leased>) -> Attempted {
+        let Leased { claim, previous, lease, .. } = leased;
+        let not_called = |outcome| Attempted { policy: route.policy.clone(), ..Attempted::not_called(outcome) };
+        if self.stopping.is_cancelled() {
+            return not_called(host_fault(Reason::Interrupted, STOPPED.into()));
+        }
         if let Err(refused) = admit(claim, &route.policy, self.max_lapses) {
-            return Attempted { policy: route.policy, ..Attempted::not_called(refused) };
+            return not_called(refused);
         }
         // The claim's response was slow, or the relay stalled while the message was queued.
         if !lease.is_trusted() {
             let error = "its lease was about to expire when a slot became free".into();
-            return Attempted { policy: route.policy, ..Attempted::not_called(host_fault(Reason::Overload, error)) };
+            return not_called(host_fault(Reason::Overload, error));
         }
         let started = Instant::now();
         let checkpoints = Arc::new(LeasedCheckpoints {
@@ -168,8 +186,24 @@ impl Attempts {
             threads: self.threads.clone(),
             began: Held { id: claim.message.id, lease_id: claim.lease_id },
         });
+        let has_expired = || previous.past.expires_in.is_some_and(|left| leased.requested_at.elapsed() >= left);
+        if worker.waited > UNCHECKED_WAIT_MAX
+            && (has_expired() || !checkpoints.cancelled(vec![claim.message.id]).await.is_empty())
+        {
+            return not_called(host_fault(
+                Reason::Interrupted,
+                "it expired or was cancelled while it was held back".into(),
+            ));
+        }
+        let slots = || self.slots.all.clone();
+        let is_paced = route.limits.pacing.unwrap_or(self.paces_by_default);
+        let pacing = is_paced
+            .then(|| CallPacing::new(slots(), route.plugin.clone(), previous.past.is_retry, worker.slot.turn.take()));
+        let batch_gate = route.limits.batch.and(route.limits.shared.as_ref()).map(|_| -> Arc<dyn BatchGate> {
+            Arc::new(SharedBatches { slots: slots(), plugin: route.plugin.clone(), stopping: self.stopping.clone() })
+        });
         // Crash suspects come one at a time. A route without batches may lead to a canary with them.
-        let can_fill_batch = route.batch.is_some() && leased.suspect_permit.is_none();
+        let can_fill_batch = route.limits.batch.is_some() && leased.suspect_permit.is_none();
         let call = CallControl {
             stop: lease.stop.clone(),
             checkpoints: Some(checkpoints.clone()),
@@ -177,19 +211,30 @@ impl Attempts {
             endpoints: Some(self.endpoints.clone()),
             recipient: None,
             batch_wait: can_fill_batch.then(|| self.stopping.clone()),
+            pacing: pacing.map(Arc::new),
+            batch_gate,
         };
-        let (handled, details) = route.handler.attempt(claim, past, call).await;
+        let result = route.handler.attempt(claim, previous, call).await;
         let took = started.elapsed();
-        let may_die = match handled.outcome {
+        let may_die = match result.handled.outcome {
             Outcome::Success => false,
             Outcome::Cancel { .. } => true,
             _ => route.policy.is_final(claim.attempt),
         };
         let is_cancelled = may_die
-            && !self.handlers.dead_letter_topics(&claim.message.topic).is_empty()
+            && !self.plugins.dead_letter_topics(&claim.message.topic).is_empty()
             && !checkpoints.cancelled(vec![claim.message.id]).await.is_empty();
-        let called = Some((route.plugin, details));
-        Attempted { handled, called, took, policy: route.policy, spacing: route.spacing, room: None, is_cancelled }
+        let called = Some(route.plugin.clone());
+        Attempted {
+            result,
+            called,
+            held_back: None,
+            took,
+            policy: route.policy.clone(),
+            spacing: route.spacing,
+            room: None,
+            is_cancelled,
+        }
     }
 
     /// Decides the message's transition and submits it for writing. Submits nothing if the lease was lost.
@@ -200,28 +245,38 @@ impl Attempts {
         buffer_slot: OwnedSemaphorePermit,
         worker: Option<&Worker<Leased>>,
     ) {
-        let Leased { claim, past, requested_at, lease, suspect_permit, _running, .. } = leased;
+        let Leased { claim, previous, requested_at, lease, suspect_permit, _running, .. } = leased;
         let FinalLease::Trusted { until, lease_id, attempt } = lease.stop_renewing() else { return };
-        let Attempted { handled, called, took, policy, spacing, room, is_cancelled } = attempted;
+        let Attempted { result, called, held_back, took, policy, spacing, room, is_cancelled } = attempted;
+        let handled = &result.handled;
         let ended = Ended {
             claim: &claim,
-            past: &past,
+            past: &previous.past,
             attempt,
             policy: &policy,
             spacing,
             outcome: &handled.outcome,
-            cause: called.as_ref().map(|(_, details)| details.contacts.cause()).unwrap_or_default(),
+            cause: result.contacts.cause(),
             target: handled.target,
             has_error_response: handled.http_status.is_some_and(|status| status >= 500),
             retry_after: handled.retry_after,
             pause_key: handled.pause_key,
             took,
         };
-        let outage = called.as_ref().map(|(plugin, details)| self.observe(plugin, &details.contacts, &ended));
-        let outage = outage.unwrap_or_default();
-        let Conclusion { transition, rest, wait } = ended.conclude(outage.lasted, &*self.draw_jitter);
-        report(&claim, &transition, requested_at, outage.is_noisy);
-        let dead_letter_topics = || self.handlers.dead_letter_topics(&claim.message.topic);
+        let mut carryover = Carryover { held_back: held_back.is_some(), ..previous.carryover };
+        let draw = &*self.draw_jitter;
+        let (Conclusion { transition, rest, wait }, is_noisy) = match (held_back, &called) {
+            (Some((pace, within)), _) => {
+                self.waker.add(&claim.message.topic, pace);
+                (ended.conclude_held_back(pace, within), true)
+            }
+            (None, Some(plugin)) => {
+                conclude(&ended, (plugin, &result), &mut carryover, &self.outages, self.recovery.is_some(), draw)
+            }
+            (None, None) => (ended.conclude(None, draw), false),
+        };
+        report(&claim, &transition, requested_at, is_noisy);
+        let dead_letter_topics = || self.plugins.dead_letter_topics(&claim.message.topic);
         if let (Some(recovery), Some(wait)) = (&self.recovery, &wait) {
             recovery.add(&claim.message.topic, wait);
         }
@@ -231,8 +286,9 @@ impl Attempts {
             }
             _ => Vec::new(),
         };
-        let log = called.and_then(|(_, details)| details.log);
-        let note = Some(Note { wait, events, log }).filter(|note| *note != Note::default());
+        let CallResult { handled, log, .. } = result;
+        let carryover = if wait.is_some() { carryover } else { Carryover::default() };
+        let note = Some(Note { wait, carryover, events, log }).filter(|note| *note != Note::default());
         let record = AttemptRecord {
             attempt,
             took,
@@ -254,27 +310,25 @@ impl Attempts {
         });
         let slot = Slot::Buffer { _permit: buffer_slot };
         let holds = Holds { give_up_at: until + self.settle_grace, slot, _suspect_permit: suspect_permit, publishing };
-        self.results.submit(PendingResult { settlement, note, holds, flush_at: flush_at(claim.order, worker) });
+        self.results.submit(PendingResult { settlement, note, holds, flush_at: self.flush_at(claim.order, worker) });
     }
 
-    /// Records what a call shows about its plugin's dependencies, and logs the start and the end of an outage.
-    fn observe(&self, plugin: &Arc<str>, contacts: &Contacts, ended: &Ended) -> Outage {
-        if *ended.outcome == Outcome::Success {
-            let lasted = self.outages.lock().succeeded(plugin, contacts, now());
-            if let Some(seconds) = lasted.map(|lasted| lasted.as_secs()) {
-                tracing::info!(%plugin, "plugin {plugin} delivers again after {seconds} s; retrying the messages that failed");
-            }
+    /// Returns the batch size at which a result is written without waiting for more.
+    fn flush_at(&self, order: Order, worker: Option<&Worker<Leased>>) -> usize {
+        let account = worker.and_then(|worker| {
+            self.slots
+                .all
+                .with(|capacity, _| Some(capacity.plugins.get(&worker.slot.plugin)?.outboxes.of(self.slots.id)))
+        });
+        match order {
+            // The plugin has no other result coming that this one could be batched with.
+            Order::None if account.is_some_and(|account| account.claimed() <= 1) => FLUSH_IMMEDIATELY,
+            Order::None => FLUSH_AT,
+            // The key's next message would have to queue anyway, so a short wait costs nothing.
+            _ if account.is_some_and(|account| account.queued > 0) => FLUSH_AT_KEYED,
+            // The key's next message could start as soon as this result is written.
+            _ => FLUSH_IMMEDIATELY,
         }
-        if !ended.is_failure() {
-            return Outage::default();
-        }
-        let outage = self.outages.lock().failed(plugin, ended.cause, !ended.past.is_retry, now());
-        let outage = if self.recovery.is_some() { outage } else { Outage::default() };
-        if outage.is_new {
-            let error = one_line(ended.outcome.parts().1.unwrap_or_default(), 300);
-            tracing::warn!(%plugin, "plugin {plugin}: many messages in a row have failed; their retries are slowed until one succeeds: {error}");
-        }
-        outage
     }
 }
 
@@ -283,21 +337,24 @@ pub struct Leased {
     /// The outbox that it came from.
     pub attempts: Arc<Attempts>,
     pub claim: Arc<Claim>,
-    pub past: Past,
+    pub previous: Previous,
+    /// Its route when it was claimed.
+    pub route: Option<Arc<Route>>,
     pub requested_at: Instant,
     pub lease: HeldLease,
     pub suspect_permit: Option<OwnedSemaphorePermit>,
     /// Set if it has already waited for a slot in the result buffer.
     pub buffer_slot: Option<OwnedSemaphorePermit>,
     pub _running: TaskTrackerToken,
-    pub _retry: Option<HeldRetry>,
 }
 
 /// The outcome of an attempt, with the policy that turns it into a transition.
 struct Attempted {
-    handled: Handled,
-    /// The plugin that was called, if any, and what its call has used.
-    called: Option<(Arc<str>, CallDetails)>,
+    result: CallResult,
+    /// The plugin that was called, if any.
+    called: Option<Arc<str>>,
+    /// The pace that it waits for in the table, and the time within which its turn is expected.
+    held_back: Option<(Dependency, Duration)>,
     took: Duration,
     policy: Arc<RetryPolicy>,
     spacing: Duration,
@@ -308,10 +365,31 @@ struct Attempted {
 }
 
 impl Attempted {
+    /// Returns what the call says about the load on the plugin's target, if there was a call.
+    fn end(&self, leased: &Leased) -> Option<CallEnd> {
+        /// A request that got no response after this long has timed out, or was about to.
+        const SILENT: Duration = Duration::from_secs(2);
+        self.called.as_ref()?;
+        let handled = &self.result.handled;
+        Some(match (&handled.outcome, handled.http_status) {
+            (Outcome::Success, _) => CallEnd::Success,
+            // One customer's server says nothing about the others, and a retry says more about its message.
+            _ if CopyTopic::is_for_endpoints(&leased.claim.message.topic) || leased.previous.past.is_retry => {
+                CallEnd::Other
+            }
+            (_, Some(429 | 503)) => CallEnd::Refused,
+            _ if self.result.paced != Paced::No => CallEnd::Refused,
+            (Outcome::Fault { reason: Reason::Deadline, .. }, _) => CallEnd::TimedOut,
+            (_, None) if handled.target == Target::Failed && self.took >= SILENT => CallEnd::TimedOut,
+            _ => CallEnd::Other,
+        })
+    }
+
     fn not_called(outcome: Outcome) -> Self {
         let policy = RetryPolicy::default().into();
         Attempted {
-            handled: Handled::new(outcome),
+            result: Handled::new(outcome).into(),
+            held_back: None,
             called: None,
             took: Duration::ZERO,
             policy,
@@ -322,44 +400,6 @@ impl Attempted {
     }
 }
 
-/// Returns the batch size at which this result is written without waiting for more.
-fn flush_at(order: Order, worker: Option<&Worker<Leased>>) -> usize {
-    match order {
-        // The plugin has no other result coming that this one could be batched with.
-        Order::None if worker.is_some_and(Worker::has_single_message) => FLUSH_IMMEDIATELY,
-        Order::None => FLUSH_AT,
-        // The key's next message would have to queue anyway, so a short wait costs nothing.
-        _ if worker.is_some_and(Worker::has_backlog) => FLUSH_AT_KEYED,
-        // The key's next message could start as soon as this result is written.
-        _ => FLUSH_IMMEDIATELY,
-    }
-}
-
 pub fn host_fault(reason: Reason, error: String) -> Outcome {
     Outcome::Fault { reason, error, blame: Blame::Host }
-}
-
-/// Logs a transition. Retries are logged only at the debug level while they would flood the log.
-fn report(claim: &Claim, transition: &Transition, requested_at: Instant, is_noisy: bool) {
-    let (id, topic, attempt) = (claim.message.id, &*claim.message.topic, claim.attempt.0);
-    match transition {
-        Transition::Delivered => {
-            tracing::debug!(message.id = %id, topic, attempt, "message {id} was delivered in {} ms", requested_at.elapsed().as_millis());
-        }
-        Transition::Pending { reason, error, .. } | Transition::Released { reason, error, .. } if is_noisy => {
-            tracing::debug!(message.id = %id, topic, attempt, reason = %reason, "message {id} failed too: {reason}: {}", one_line(error, 300));
-        }
-        Transition::Pending { after, reason, error } => {
-            let (after, error) = (after.as_secs_f64(), one_line(error, 300));
-            tracing::info!(message.id = %id, topic, attempt, reason = %reason, "message {id} will be retried in {after:.1} s: {reason}: {error}");
-        }
-        Transition::Released { reason, error, .. } => {
-            let error = one_line(error, 300);
-            tracing::info!(message.id = %id, topic, attempt, reason = %reason, "message {id} was released without using an attempt: {reason}: {error}");
-        }
-        Transition::Dead { reason, error } => {
-            let error = one_line(error, 300);
-            tracing::warn!(message.id = %id, topic, attempt, reason = %reason, "message {id} is dead: {reason}: {error}");
-        }
-    }
 }

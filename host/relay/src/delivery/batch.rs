@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use outboxd_core::{Held, LeaseStatus, Settlement};
-use outboxd_store::{Note, Notes, OutboxStore, StoreError};
+use outboxd_store::StoreError;
+use outboxd_store::delivery::{DeliveryStore, Note, Notes};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::backlog::Locked;
+use super::locked::Locked;
 use super::publishing::Publishing;
 
 /// A failing batch is split into this many parts. Each part with a locked row costs one lock timeout, so isolating a
@@ -79,12 +80,10 @@ impl Batch {
         self.settlements.iter().map(|settlement| Held { id: settlement.id, lease_id: settlement.lease_id })
     }
 
-    pub async fn write(&self, store: &dyn OutboxStore) -> Result<Vec<LeaseStatus>, StoreError> {
-        match (self.statement, store.retries()) {
-            (Statement::Settle, Some(store)) => store.settle_with(&self.settlements, &self.notes).await,
-            (Statement::Release, Some(store)) => store.release_with(&self.settlements, &self.notes).await,
-            (Statement::Settle, None) => store.settle(&self.settlements).await,
-            (Statement::Release, None) => store.release(&self.settlements).await,
+    pub async fn write(&self, store: &dyn DeliveryStore) -> Result<Vec<LeaseStatus>, StoreError> {
+        match self.statement {
+            Statement::Settle => store.settle(&self.settlements, &self.notes).await,
+            Statement::Release => store.release(&self.settlements, &self.notes).await,
         }
     }
 

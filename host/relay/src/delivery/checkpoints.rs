@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use outboxd_base::handler::{CheckpointError, Checkpoints};
+use outboxd_base::plugins::{CheckpointError, Checkpoints};
 use outboxd_core::{Checkpoint, Held, LeaseStatus, MessageId};
-use outboxd_store::{OutboxStore, StoreError};
+use outboxd_store::StoreError;
+use outboxd_store::delivery::DeliveryStore;
 use tokio::runtime::Handle;
 
 use super::leases::Leases;
 
 pub struct LeasedCheckpoints {
-    pub store: Arc<dyn OutboxStore>,
+    pub store: Arc<dyn DeliveryStore>,
     pub leases: Arc<Leases>,
     /// The relay's runtime, as opposed to the one that runs plugins.
     pub threads: Handle,
@@ -39,7 +40,10 @@ impl Checkpoints for LeasedCheckpoints {
 impl LeasedCheckpoints {
     /// Runs a statement in its own task on the relay's runtime, because the call may be dropped midway and the plugin
     /// threads may be busy.
-    async fn fenced<T, F>(&self, statement: impl FnOnce(Arc<dyn OutboxStore>, Held) -> F) -> Result<T, CheckpointError>
+    async fn fenced<T, F>(
+        &self,
+        statement: impl FnOnce(Arc<dyn DeliveryStore>, Held) -> F,
+    ) -> Result<T, CheckpointError>
     where
         T: Send + 'static,
         F: Future<Output = Result<(LeaseStatus, T), StoreError>> + Send + 'static,

@@ -5,39 +5,31 @@
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
-use outboxd_base::handler::Route;
-use outboxd_core::failure::Past;
+use outboxd_base::plugins::Route;
+use outboxd_core::failure::Previous;
 use outboxd_core::{Admission, Claim, Outcome, Reason, RetryPolicy, Settlement, Transition};
+use outboxd_store::delivery::Notes;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 use tracing::Instrument as _;
 
 use super::attempt::{Attempts, Leased, STOPPED, host_fault};
 use super::batch::{Holds, PendingResult, Slot};
-use super::plugins::{Added, Reservation, Worker};
 use super::results::FLUSH_AT;
-
-/// A prefetched message is released if its call has not started within this time.
-const QUEUE_WAIT_MAX: Duration = Duration::from_secs(1);
+use super::slots::{Work, Worker};
+use crate::capacity::{Facts, Finished, Overflow, Queued, Released};
 
 impl Attempts {
     /// Starts an attempt for each claim. At most one crash suspect starts, and only after the other suspects have been
     /// released.
-    pub async fn start(
-        self: &Arc<Self>,
-        claims: impl Iterator<Item = (Claim, Past)>,
-        requested_at: Instant,
-        mut slots: Reservation<'_, Leased>,
-    ) {
-        let claims = claims.filter(|(claim, _)| !self.leases.adopt(claim, requested_at));
+    pub async fn start(self: &Arc<Self>, claims: Vec<(Claim, Previous)>, requested_at: Instant) {
+        let claims = claims.into_iter().filter(|(claim, _)| !self.leases.adopt(claim, requested_at));
         let (mut suspects, others): (Vec<_>, Vec<_>) =
             claims.partition(|(claim, _)| claim.lapses.saturating_add(1) == self.max_lapses);
         let mut routes = HashMap::new();
-        for claim in others {
-            self.start_one(claim, &mut routes, requested_at, None);
-        }
+        self.enqueue(others.into_iter().map(|claim| self.lease(claim, &mut routes, requested_at, None)).collect());
+        self.end_reservation();
         if suspects.is_empty() {
             return;
         }
@@ -45,9 +37,8 @@ impl Attempts {
         let suspect_permit = self.suspect_gate.clone().try_acquire_owned().ok();
         let first = suspect_permit.is_some().then(|| suspects.remove(0));
         if !suspects.is_empty() {
-            slots.end();
             let waiting: Vec<Settlement> = suspects.iter().map(released).collect();
-            if self.store.release(&waiting).await.is_err() {
+            if self.store.release(&waiting, &Notes::new()).await.is_err() {
                 // This relay may still hold the other suspects, so the first must not start either.
                 return self
                     .release_later(waiting.into_iter().chain(first.iter().map(released)).collect(), requested_at)
@@ -55,7 +46,7 @@ impl Attempts {
             }
         }
         if let Some(claim) = first {
-            self.start_one(claim, &mut routes, requested_at, suspect_permit);
+            self.enqueue(vec![self.lease(claim, &mut routes, requested_at, suspect_permit)]);
         }
     }
 
@@ -68,78 +59,99 @@ impl Attempts {
         }
     }
 
-    /// Starts the attempt of one claim. `routes` caches the route of each topic.
-    fn start_one(
+    /// Starts renewing a claim's lease. `routes` caches the route of each topic.
+    fn lease(
         self: &Arc<Self>,
-        (claim, past): (Claim, Past),
-        routes: &mut HashMap<Arc<str>, Option<Route>>,
+        (claim, previous): (Claim, Previous),
+        routes: &mut HashMap<Arc<str>, Option<Arc<Route>>>,
         requested_at: Instant,
         suspect_permit: Option<OwnedSemaphorePermit>,
-    ) {
-        let route = routes.entry(claim.message.topic.clone()).or_insert_with_key(|topic| self.handlers.route(topic));
-        let leased = Leased {
+    ) -> Leased {
+        let route = routes
+            .entry(claim.message.topic.clone())
+            .or_insert_with_key(|topic| self.plugins.route(topic).map(Arc::new));
+        Leased {
             attempts: self.clone(),
             lease: self.leases.hold(&claim, requested_at),
             claim: Arc::new(claim),
-            _retry: route.as_ref().filter(|_| past.is_retry).map(|route| self.retries.hold(&route.plugin)),
-            past,
+            previous,
+            route: route.clone(),
             requested_at,
             suspect_permit,
             buffer_slot: None,
             _running: self.running.token(),
-        };
-        match route {
-            Some(route) => self.enqueue(leased, route),
-            None => {
-                let error = format!("topic {:?} has no plugin any more", leased.claim.message.topic);
-                self.skip(leased, host_fault(Reason::Unrouted, error));
-            }
         }
     }
 
-    /// Starts a worker for the message, or queues it if all of its plugin's workers are busy.
-    fn enqueue(self: &Arc<Self>, leased: Leased, route: &Route) {
-        let message = &leased.claim.message;
-        let headers = message.headers.iter().map(|(name, value)| name.len() + value.len());
-        let message_bytes = message.payload.as_bytes().len() + headers.sum::<usize>();
-        let is_retry = leased.past.is_retry;
-        match self.plugins.add(leased, message_bytes, is_retry, route) {
-            Added::StartWorker(leased, worker) => {
-                let threads = route.handler.threads();
-                threads.as_ref().unwrap_or(&self.threads).spawn(run_worker(leased, route.clone(), worker));
+    /// Queues messages for their plugins, and starts those that can start.
+    fn enqueue(self: &Arc<Self>, messages: Vec<Leased>) {
+        let mut unrouted = Vec::new();
+        self.slots.all.update(|capacity, now| {
+            for message in messages {
+                let facts = Facts {
+                    outbox: self.slots.id,
+                    bytes: message.claim.message.bytes(),
+                    is_retry: message.previous.past.is_retry,
+                    has_lost_lease: message.claim.lapses > 0,
+                    was_held_back: message.previous.carryover.held_back,
+                };
+                match &message.route {
+                    Some(route) => {
+                        capacity.plugin(&route.plugin, &route.limits, now).push(Queued { message, facts, since: now })
+                    }
+                    None => unrouted.push(message),
+                }
             }
-            Added::QueuedUnwatched => self.spawn(self.clone().release_stale(route.plugin.clone())),
-            Added::Queued => {}
-            Added::TooLate(leased) => {
-                let error = "its claim was slow, and other outboxes used its plugin's capacity meanwhile";
-                self.skip(leased, host_fault(Reason::Interrupted, error.into()));
-            }
+        });
+        for leased in unrouted {
+            let error = format!("topic {:?} has no plugin any more", leased.claim.message.topic);
+            self.skip(leased, host_fault(Reason::Unrouted, error));
         }
     }
 
-    /// Makes the message's attempt once the result buffer has a slot, and returns whether the plugin was called. That
-    /// applies backpressure: no call starts while too many results are unwritten.
+    pub fn end_reservation(&self) {
+        self.slots.all.with(|capacity, now| capacity.end_reservation(self.slots.id, now));
+    }
+
+    /// Releases the messages that are queued or held back in memory, at shutdown.
+    pub fn release_waiting(&self) {
+        self.slots.all.update(|capacity, now| capacity.stop(self.slots.id, now));
+    }
+
+    /// Makes the message's attempt once the result buffer has a slot. That applies backpressure: no call starts while too
+    /// many results are unwritten.
     async fn attempt_when_buffered(
         self: &Arc<Self>,
         mut leased: Leased,
-        route: Result<Route, Outcome>,
-        worker: &Worker<Leased>,
-    ) -> bool {
-        if let Some(route) = route.as_ref().ok().filter(|route| route.batch.is_some()) {
-            return self.attempt_in_batch(leased, route.clone(), worker).await;
-        }
-        let buffer_slot = match leased.buffer_slot.take() {
-            Some(buffer_slot) => Some(buffer_slot),
-            None if !self.plugins.is_shared() => Some(self.results.buffer_slot().await),
-            None if self.follow_ups.is_full() => None,
-            None => self.results.try_buffer_slot(),
+        worker: &mut Worker<Leased>,
+    ) -> Finished<Leased> {
+        let route = match leased.route.clone().filter(|_| worker.waited.is_zero()) {
+            Some(route) => Ok(route),
+            None => self.current_route(&leased, &worker.slot.plugin),
         };
-        match (buffer_slot, route) {
-            (Some(buffer_slot), route) => return self.attempt(leased, route, buffer_slot, worker).await,
-            (None, Ok(_)) => self.enqueue_when_buffered(leased, worker.plugin().clone()),
-            (None, Err(outcome)) => self.skip(leased, outcome),
+        let route = match route {
+            Ok(route) => route,
+            Err(outcome) => {
+                self.skip(leased, outcome);
+                return Finished::NotCalled;
+            }
+        };
+        if leased.route.as_ref().is_some_and(|claimed| claimed.limits.concurrency != route.limits.concurrency) {
+            self.slots.all.with(|capacity, now| _ = capacity.plugin(&route.plugin, &route.limits, now));
         }
-        false
+        if leased.buffer_slot.is_none() && route.limits.batch.is_none() {
+            // Calls that wait here would later start together, whatever their rate.
+            let has_rate = route.limits.rate.is_some() || route.limits.shared.is_some();
+            leased.buffer_slot = match self.may_block_worker() && !has_rate {
+                true => Some(self.results.buffer_slot().await),
+                false => self.results.try_buffer_slot().filter(|_| !self.follow_ups.is_full()),
+            };
+            if leased.buffer_slot.is_none() {
+                self.enqueue_when_buffered(leased, route.plugin.clone());
+                return Finished::NotCalled;
+            }
+        }
+        self.attempt(leased, &route, worker).await
     }
 
     /// Waits for the outbox's buffers without occupying a worker, and then queues the message again.
@@ -149,66 +161,70 @@ impl Attempts {
             drop(attempts.follow_ups.take(1).await);
             leased.buffer_slot = Some(attempts.results.buffer_slot().await);
             match attempts.current_route(&leased, &plugin) {
-                Ok(route) => attempts.enqueue(leased, &route),
+                Ok(route) => attempts.enqueue(vec![Leased { route: Some(route), ..leased }]),
                 Err(outcome) => attempts.skip(leased, outcome),
             }
         });
     }
 
     /// Looks up the route again, since much may have changed while the message was queued.
-    fn current_route(&self, leased: &Leased, plugin: &str) -> Result<Route, Outcome> {
+    fn current_route(&self, leased: &Leased, plugin: &str) -> Result<Arc<Route>, Outcome> {
         let topic = &leased.claim.message.topic;
-        let (reason, error) = match self.handlers.route(topic) {
+        let (reason, error) = match self.plugins.route(topic) {
+            _ if self.stopping.is_cancelled() => (Reason::Interrupted, STOPPED),
             _ if self.results.locked.stops(topic) => {
                 (Reason::Interrupted, "too many results of its topic wait for a row lock")
             }
             Some(route) if *route.plugin == *plugin && !matches!(route.admission, Admission::Parked { .. }) => {
-                return Ok(route);
+                return Ok(Arc::new(route));
             }
             _ => (Reason::Overload, "its plugin was parked or replaced before the attempt started"),
         };
         Err(host_fault(reason, error.into()))
     }
+}
 
-    /// Releases messages that are queued behind slow calls, so that another relay can take them. At shutdown it
-    /// releases all of them. Returns when the queue is empty.
-    async fn release_stale(self: Arc<Self>, plugin: Arc<str>) {
-        while let Some(since) = self.plugins.oldest_queued_at(&plugin) {
-            // This only waits, so it is safe to cancel.
-            let _ = self.stopping.run_until_cancelled(sleep_until(since + QUEUE_WAIT_MAX)).await;
-            let (wait_max, error) = match self.stopping.is_cancelled() {
-                true => (Duration::ZERO, STOPPED),
-                false => (QUEUE_WAIT_MAX, "released because it waited too long for a free slot"),
-            };
-            if let Some(leased) = self.plugins.take_stale(&plugin, wait_max) {
-                // The message is due again immediately: another relay may have capacity, and this one will when a call
-                // ends.
-                self.skip(leased, host_fault(Reason::Interrupted, error.into()));
+impl Work for Leased {
+    fn spawn_worker(self, worker: Worker<Leased>) {
+        let threads = self.route.as_ref().and_then(|route| route.handler.threads());
+        threads.unwrap_or_else(|| self.attempts.threads.clone()).spawn(run_worker(self, worker));
+    }
+
+    fn release(released: Released<Leased>) {
+        // These are due again immediately: another relay may have capacity, and this one will when a call ends.
+        let (leased, error) = match released {
+            Released::Stale(leased) => (leased, "released because it waited too long for a free slot"),
+            Released::Stopped(leased) => (leased, STOPPED),
+            Released::HeldBack(Overflow { message, pace, due_in }) => {
+                return message.attempts.clone().hold_back(message, pace, due_in);
             }
-        }
+        };
+        let attempts = leased.attempts.clone();
+        attempts.span.in_scope(|| attempts.skip(leased, host_fault(Reason::Interrupted, error.into())));
     }
 }
 
-/// Runs a worker: it delivers `first`, then the plugin's queued messages until none is left.
-async fn run_worker(first: Leased, route: Route, mut worker: Worker<Leased>) {
-    let mut was_called = deliver(first, Ok(route), &worker).await;
-    while let Some(next) = worker.next(was_called) {
+/// Delivers a message, and then its plugin's waiting ones for as long as one can start.
+async fn run_worker(mut leased: Leased, mut worker: Worker<Leased>) {
+    loop {
+        let attempts = leased.attempts.clone();
+        // Pinned first, or `instrument` would copy the large future.
+        let finished =
+            pin!(attempts.attempt_when_buffered(leased, &mut worker)).instrument(attempts.span.clone()).await;
+        let is_held_back = matches!(finished, Finished::HeldBack(..));
+        let next = worker.next(finished);
+        if is_held_back && attempts.stopping.is_cancelled() {
+            attempts.release_waiting();
+        }
+        let Some(next) = next else { return };
+        leased = next;
         // Yield, because other plugins share these threads.
         tokio::task::yield_now().await;
-        let route = next.attempts.current_route(&next, worker.plugin());
-        route.iter().for_each(|route| worker.follow(route.concurrency));
-        was_called = deliver(next, route, &worker).await;
     }
-}
-
-async fn deliver(leased: Leased, route: Result<Route, Outcome>, worker: &Worker<Leased>) -> bool {
-    let attempts = leased.attempts.clone();
-    // Pinned first, or `instrument` would copy the large future.
-    pin!(attempts.attempt_when_buffered(leased, route, worker)).instrument(attempts.span.clone()).await
 }
 
 /// Builds the release of a crash suspect that has to wait for another suspect.
-fn released((claim, _): &(Claim, Past)) -> Settlement {
+fn released((claim, _): &(Claim, Previous)) -> Settlement {
     let error = "on its last life, it waits until another such message has ended".into();
     let pause = RetryPolicy::default().pause;
     let transition = Transition::Released { after: pause, reason: Reason::Overload, error };

@@ -11,12 +11,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_base::endpoints::{EndpointTopics, Endpoints, Recipient};
 use outboxd_core::Draft;
-use outboxd_store::{Endpoint, EndpointState, EndpointTarget, OutboxEndpoints, OutboxStore, StoreError};
+use outboxd_store::delivery::DeliveryStore;
+use outboxd_store::{Endpoint, EndpointState, EndpointTarget, OutboxEndpoints, StoreError};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-type Store = Arc<dyn OutboxStore>;
+type Store = Arc<dyn DeliveryStore>;
 
 pub struct StoredEndpoints {
     store: Store,

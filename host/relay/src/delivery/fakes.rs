@@ -1,60 +1,7 @@
-//! Fake plugins for this module's tests. They always succeed, and are named after the topic up to its first dot.
+//! Test data for this module.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use async_trait::async_trait;
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route};
-use outboxd_core::{
-    Admission, Attempt, Claim, LeaseId, Message, MessageId, Order, Outcome, Payload, Rate, RetryPolicy,
-};
+use outboxd_core::{Attempt, Claim, LeaseId, Message, MessageId, Order, Payload};
 use uuid::Uuid;
-
-pub struct Fakes {
-    pub concurrency: usize,
-    pub count: usize,
-    pub admission: Admission,
-    pub rate: Option<Rate>,
-}
-
-struct Nothing;
-
-#[async_trait]
-impl Handler for Nothing {
-    async fn handle(&self, _: &Arc<Claim>, _: CallControl) -> Handled {
-        Handled::new(Outcome::Success)
-    }
-}
-
-impl Handlers for Fakes {
-    fn route(&self, topic: &str) -> Option<Route> {
-        let plugin = topic.split('.').next()?;
-        (plugin != "unrouted").then(|| Route {
-            plugin: plugin.into(),
-            handler: Arc::new(Nothing),
-            policy: Arc::new(RetryPolicy::default()),
-            concurrency: self.concurrency,
-            batch: None,
-            order: Order::None,
-            spacing: Duration::ZERO,
-            rate: self.rate,
-            admission: self.admission,
-        })
-    }
-
-    fn plugins(&self) -> usize {
-        self.count
-    }
-}
-
-/// Returns healthy plugins without a rate limit.
-pub fn open(concurrency: usize, count: usize) -> Fakes {
-    Fakes { concurrency, count, admission: Admission::Open, rate: None }
-}
-
-pub fn route(topic: &str, concurrency: usize) -> Route {
-    open(concurrency, 1).route(topic).expect("a route")
-}
 
 /// Returns a claim in `topic` whose lease has expired `lapses` times.
 pub fn claim(topic: &str, lapses: u32) -> Claim {

@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::backlog::LockedBacklog;
 use super::batch::{Batch, PARTS, Slot};
+use super::locked::LockedBacklog;
 use super::writer::Writer;
 
 /// A dead letter that has waited for a lock this long is tried without its event, which may be what waits.

@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use outboxd_base::outage::Outage;
 use outboxd_core::{Attempt, Claim, Held, LeaseId, LeaseStatus, MessageId};
-use outboxd_store::{OutboxStore, StoreError};
+use outboxd_store::StoreError;
+use outboxd_store::delivery::DeliveryStore;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
@@ -23,7 +24,7 @@ use tracing::warn;
 use super::batch::PARTS;
 
 pub struct Leases {
-    store: Arc<dyn OutboxStore>,
+    store: Arc<dyn DeliveryStore>,
     lease: Duration,
     /// A sorted map, so that calls are stopped in the same order each time a simulation is replayed.
     held: Mutex<BTreeMap<MessageId, Lease>>,
@@ -60,7 +61,7 @@ pub enum FinalLease {
 }
 
 impl Leases {
-    pub fn new(store: Arc<dyn OutboxStore>, lease: Duration) -> Arc<Self> {
+    pub fn new(store: Arc<dyn DeliveryStore>, lease: Duration) -> Arc<Self> {
         Arc::new(Leases { store, lease, held: Mutex::default(), first_held: Notify::new() })
     }
 
@@ -254,7 +255,11 @@ mod tests {
         const LEASE: Duration = Duration::from_secs(30);
         let store = Arc::new(MemoryStore::default());
         store.put(MemoryMessage { topic: "a".into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
-        let claim = store.claim(&[Lane::new("a", 1, Order::None)], LEASE, 1).await.unwrap().claims.remove(0);
+        let claim = outboxd_store::OutboxStore::claim(&*store, &[Lane::new("a", 1, Order::None)], LEASE, 1)
+            .await
+            .unwrap()
+            .claims
+            .remove(0);
         let (leases, recorder) = (Leases::new(store, LEASE), PrometheusBuilder::new().build_recorder());
         let lease = leases.hold(&claim, Instant::now());
 

@@ -1,16 +1,15 @@
-//! The scheduler, which decides the relay's next step: read the due topics, claim, wait, or exit. It does no I/O and
+//! Decides an outbox's next step: read the due topics, claim, wait, or exit. It does no I/O and
 //! takes the time as an argument.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_base::handler::Handlers;
 use outboxd_core::{Jitter, Lane, Order};
-use outboxd_store::{Claimed, Due, DueTopic};
+use outboxd_store::delivery::Claimed;
+use outboxd_store::{Due, DueTopic};
 use tokio::time::Instant;
 
-use super::lanes::{Grant, Reach, plan};
-use super::usage::{PluginSlots, Usage};
+use crate::capacity::{Grant, Plan, Reach};
 
 /// The minimum interval between reads of the due topics, unless a claim or a producer shows that they changed. A
 /// thousand retries per second then cost fifty reads, and one plugin's backlog delays another's first message only
@@ -43,8 +42,6 @@ pub enum Step {
 pub enum Wait {
     /// Until the result buffer has a free slot.
     Buffer,
-    /// Until a call ends.
-    Room,
     /// Until all results are written.
     Results,
     /// Until something may be due or a plugin has capacity, but no longer than this.
@@ -70,10 +67,13 @@ pub enum Until {
     NothingIsDue,
 }
 
-/// A snapshot of the relay, which is the scheduler's input.
+/// A snapshot of the relay, which is the planner's input.
 pub struct RelayState {
     pub now: Instant,
-    pub usage: Usage,
+    /// Whether any of its messages is claimed and unfinished, or held back.
+    pub has_messages: bool,
+    /// Whether any is queued for a slot.
+    pub has_queued: bool,
     /// How many more calls can start before the result buffer is full.
     pub buffer_free: usize,
     pub all_is_written: bool,
@@ -85,11 +85,10 @@ pub struct RelayState {
 /// The parameters of a claim.
 #[derive(Debug, PartialEq)]
 pub struct ClaimRequest {
-    pub lanes: Vec<Lane>,
+    lanes: Vec<Lane>,
     pub grants: Vec<Grant>,
     pub lapses_max: u32,
-    /// The slots that other outboxes must leave free during the claim.
-    pub reserves: Vec<PluginSlots>,
+    has_shared_limit: bool,
     reach: Reach,
     /// Whether the claim skips messages that have had a lease expire.
     skips_lapsed: bool,
@@ -97,7 +96,7 @@ pub struct ClaimRequest {
 
 /// The state that is kept between steps.
 #[derive(Default)]
-pub struct Scheduler {
+pub struct Planner {
     until: Until,
     poll_interval: Duration,
     due: Vec<DueTopic>,
@@ -111,6 +110,7 @@ pub struct Scheduler {
     next_read: Option<Instant>,
     /// When a rate limit next allows a due message to start.
     allowed_at: Option<Instant>,
+    waits_for_shared_limit: bool,
     /// Until then, claims may prefetch and skip messages that have had a lease expire.
     prefetch_until: Option<Instant>,
     /// Nothing was in flight when the due topics were read, and nothing has been claimed since.
@@ -125,22 +125,19 @@ pub struct Scheduler {
     pub is_watched: bool,
 }
 
-impl Scheduler {
+impl Planner {
     pub fn new(until: Until, poll_interval: Duration) -> Self {
-        Scheduler { until, poll_interval, ..Scheduler::default() }
+        Planner { until, poll_interval, ..Planner::default() }
     }
 
-    pub fn step(&mut self, handlers: &dyn Handlers, at: &RelayState) -> Step {
+    /// `reserve` sets slots aside for due topics.
+    pub fn step(&mut self, at: &RelayState, reserve: impl Fn(&[DueTopic], Reach) -> Plan) -> Step {
         if at.buffer_free == 0 {
             return Step::Wait(Wait::Buffer);
         }
-        // One of several outboxes has to read its due topics first, or it would not get in line.
-        if at.usage.own.is_none() && at.usage.is_full() {
-            return Step::Wait(Wait::Room);
-        }
         // Claim from the cached topics, because the turn would pass to another outbox during a read.
         if std::mem::take(&mut self.may_be_next)
-            && let Some(claim_request) = self.claim_request(handlers, at)
+            && let Some(claim_request) = self.claim_request(at, &reserve)
         {
             return Step::Claim(claim_request);
         }
@@ -148,7 +145,7 @@ impl Scheduler {
             if self.due_until.is_none_or(|until| at.now >= until) {
                 return self.read(at);
             }
-            if let Some(claim_request) = self.claim_request(handlers, at) {
+            if let Some(claim_request) = self.claim_request(at, &reserve) {
                 return Step::Claim(claim_request);
             }
         }
@@ -167,19 +164,20 @@ impl Scheduler {
 
     /// Records the result of a claim.
     pub fn claimed(&mut self, claim_request: &ClaimRequest, Claimed { claims, more }: &Claimed, now: Instant) {
-        // A lane that returned fewer messages than requested is empty, so the cached due topics are stale.
-        if claims.len() < slots(&claim_request.lanes, |_| true) {
+        // A lane that returned fewer messages than requested is empty, so the cached due topics are stale. With a shared
+        // limit, a stale one would take start times from other relays.
+        if claims.len() < slots(&claim_request.lanes, |_| true) || claim_request.has_shared_limit {
             self.due_until = None;
         }
         // Lanes with keys usually return fewer than requested. Only a short lane without keys suggests that the
         // remaining messages were skipped for their lease expiries.
-        let plain = claims.iter().filter(|claim| claim.order == Order::None).count();
+        let plain = claims.iter().filter(|(claim, _)| claim.order == Order::None).count();
         let is_short = claims.is_empty() || plain < slots(&claim_request.lanes, |lane| lane.order == Order::None);
         if claim_request.skips_lapsed && is_short {
             self.prefetch_until = None;
         }
         if claim_request.reach == Reach::Careful {
-            let has_lapsed = claims.iter().any(|claim| claim.lapses > 0);
+            let has_lapsed = claims.iter().any(|(claim, _)| claim.lapses > 0);
             self.prefetch_until = (!has_lapsed).then(|| now + self.poll_interval);
         }
         let is_empty = claims.is_empty() && !more;
@@ -222,18 +220,20 @@ impl Scheduler {
     /// A message whose lease has expired may be what kills relays. If it were prefetched with hundreds of others, they
     /// would all lose their leases too. So it is only taken by an occasional careful claim, which is limited to each
     /// plugin's concurrency.
-    fn claim_request(&mut self, handlers: &dyn Handlers, at: &RelayState) -> Option<ClaimRequest> {
+    fn claim_request(&mut self, at: &RelayState, reserve: impl Fn(&[DueTopic], Reach) -> Plan) -> Option<ClaimRequest> {
         let reach = match self.prefetch_until {
             Some(until) if at.now < until => Reach::Prefetch,
             _ => Reach::Careful,
         };
-        let plan = plan(&self.due, handlers, &at.usage, at.buffer_free, reach);
-        self.allowed_at = plan.until_allowed.map(|time| at.now + time);
+        let plan = reserve(&self.due, reach);
+        self.allowed_at = plan.allowed_at.map(Into::into);
+        self.waits_for_shared_limit = plan.waits_for_shared_limit;
         self.wanted = plan.wanted;
-        let skips_lapsed = plan.ahead && reach == Reach::Prefetch;
+        let skips_lapsed = plan.prefetches && reach == Reach::Prefetch;
         let lapses_max = if skips_lapsed { 0 } else { at.lapses_max };
-        let (lanes, grants, reserves) = (plan.lanes, plan.grants, plan.reserves);
-        (!lanes.is_empty()).then_some(ClaimRequest { lanes, grants, lapses_max, reserves, reach, skips_lapsed })
+        let Plan { grants, has_shared_limit, .. } = plan;
+        let lanes = Vec::from_iter(grants.iter().flat_map(|grant| grant.lanes(&grant.topics, grant.slots, 0)));
+        (!lanes.is_empty()).then_some(ClaimRequest { lanes, grants, lapses_max, has_shared_limit, reach, skips_lapsed })
     }
 
     fn wait_max(&self, at: &RelayState) -> Duration {
@@ -244,7 +244,7 @@ impl Scheduler {
         let poll = poll.mul_f64(0.75 + 0.5 * at.jitter.share());
         // An outbox that got in line during an empty claim may have missed its turn.
         let may_be_late = self.found_nothing && !self.wanted.is_empty();
-        let poll = if at.usage.has_waiting() || may_be_late { poll.min(READ_EVERY) } else { poll };
+        let poll = if at.has_queued || may_be_late { poll.min(READ_EVERY) } else { poll };
         let sooner = [self.next_read, self.allowed_at].into_iter().flatten();
         sooner.map(|time| time.saturating_duration_since(at.now)).fold(poll, Duration::min)
     }
@@ -253,10 +253,12 @@ impl Scheduler {
     /// the last read may have unblocked another message.
     fn end(&mut self, at: &RelayState) -> Step {
         match (at.is_idle(), self.was_idle, self.allowed_at) {
-            (true, ..) if !self.wanted.is_empty() => Step::Wait(Wait::Work(self.wait_max(at))),
+            (true, ..) if !self.wanted.is_empty() || self.waits_for_shared_limit => {
+                Step::Wait(Wait::Work(self.wait_max(at)))
+            }
             (true, true, None) => Step::End,
             (true, false, _) => self.read(at),
-            (false, ..) if at.usage.is_idle() => Step::Wait(Wait::Results),
+            (false, ..) if !at.has_messages => Step::Wait(Wait::Results),
             _ => Step::Wait(Wait::Work(self.wait_max(at))),
         }
     }
@@ -264,7 +266,7 @@ impl Scheduler {
 
 impl RelayState {
     fn is_idle(&self) -> bool {
-        self.usage.is_idle() && self.all_is_written
+        !self.has_messages && self.all_is_written
     }
 }
 
@@ -277,8 +279,7 @@ mod tests {
     use outboxd_core::Claim;
 
     use super::*;
-    use crate::delivery::fakes::{claim, open};
-    use crate::delivery::usage::PluginUsage;
+    use crate::delivery::fakes::claim;
 
     const POLL: Duration = Duration::from_secs(1);
     const MS: Duration = Duration::from_millis(1);
@@ -287,7 +288,8 @@ mod tests {
     fn at(now: Instant) -> RelayState {
         RelayState {
             now,
-            usage: Usage { concurrency: 64, ..Usage::default() },
+            has_messages: false,
+            has_queued: false,
             buffer_free: 100,
             all_is_written: true,
             lapses_max: 2,
@@ -295,19 +297,31 @@ mod tests {
         }
     }
 
-    /// A relay whose plugin "shop" has these messages.
-    fn with_shop(now: Instant, running: usize, waiting: usize, ahead: usize) -> RelayState {
-        let plugins = [("shop".into(), PluginUsage { running, waiting, ahead })].into();
-        RelayState { usage: Usage { concurrency: 64, plugins, ..Usage::default() }, ..at(now) }
+    /// A relay with calls in flight.
+    fn busy(now: Instant) -> RelayState {
+        RelayState { has_messages: true, ..at(now) }
     }
 
-    fn step(next: &mut Scheduler, at: &RelayState) -> Step {
-        next.step(&open(16, 1), at)
+    /// The plugin has 16 slots. It prefetches 100 messages once it is busy, and is full once some are queued.
+    fn step(next: &mut Planner, at: &RelayState) -> Step {
+        next.step(at, |due, reach| {
+            let slots = if at.has_messages && reach == Reach::Prefetch { 100 } else { 16 };
+            let grant = |due: &DueTopic| Grant {
+                topics: vec![(due.topic.as_str().into(), Order::None)],
+                slots,
+                ..Grant::default()
+            };
+            Plan {
+                grants: due.iter().filter(|_| !at.has_queued).map(grant).collect(),
+                prefetches: at.has_messages,
+                ..Plan::default()
+            }
+        })
     }
 
     /// Has just read that these topics are due, and when another one will be.
-    fn having_read(until: Until, topics: &[&str], due_in: Option<Duration>, now: Instant) -> Scheduler {
-        let mut next = Scheduler::new(until, POLL);
+    fn having_read(until: Until, topics: &[&str], due_in: Option<Duration>, now: Instant) -> Planner {
+        let mut next = Planner::new(until, POLL);
         assert_eq!(step(&mut next, &at(now)), Step::ReadDue);
         let topics = topics.iter().map(|topic| DueTopic { topic: (*topic).into(), oldest_due: Duration::ZERO });
         next.read_due(Due { topics: topics.collect(), next: due_in }, now, now);
@@ -315,8 +329,9 @@ mod tests {
     }
 
     /// Takes the next step, which is a claim, and answers it with these messages.
-    fn claim_finding(next: &mut Scheduler, at: &RelayState, claims: Vec<Claim>, more: bool) -> ClaimRequest {
+    fn claim_finding(next: &mut Planner, at: &RelayState, claims: Vec<Claim>, more: bool) -> ClaimRequest {
         let Step::Claim(claim_request) = step(next, at) else { panic!("it claims nothing") };
+        let claims = claims.into_iter().map(|claim| (claim, Default::default())).collect();
         next.claimed(&claim_request, &Claimed { claims, more }, at.now);
         claim_request
     }
@@ -383,7 +398,7 @@ mod tests {
         for (took, after, is_read_again) in
             [(MS, 19u32, false), (MS, 20, true), (5 * MS, 49, false), (5 * MS, 50, true)]
         {
-            let mut next = Scheduler::new(Until::Stopped, POLL);
+            let mut next = Planner::new(Until::Stopped, POLL);
             next.read_due(Due::default(), now, now + took);
 
             let step = step(&mut next, &at(now + took + after * MS));
@@ -397,9 +412,7 @@ mod tests {
         let now = Instant::now();
         for (what, relay_state, expected) in [
             ("results have no place", RelayState { buffer_free: 0, ..at(now) }, Step::Wait(Wait::Buffer)),
-            ("every call is used", with_shop(now, 64, 0, 0), Step::Wait(Wait::Room)),
-            ("a plugin has all its calls", with_shop(now, 16, 0, 0), wait(POLL)),
-            ("messages were claimed ahead", with_shop(now, 16, 90, 100), wait(READ_EVERY)),
+            ("messages were claimed ahead", RelayState { has_queued: true, ..busy(now) }, wait(READ_EVERY)),
         ] {
             let mut next = having_read(Until::Stopped, &["shop.a"], None, now);
 
@@ -410,7 +423,7 @@ mod tests {
     #[test]
     fn messages_that_lost_a_lease_are_claimed_carefully_and_never_ahead() {
         let now = Instant::now();
-        let quick = with_shop(now, 16, 0, 100);
+        let quick = busy(now);
         let many = |lapses| vec![claim("shop.a", lapses); 16];
         let mut next = having_read(Until::Stopped, &["shop.a"], None, now);
 
@@ -435,10 +448,10 @@ mod tests {
         let unwritten = || RelayState { all_is_written: false, ..at(now) };
         let mut next = having_read(Until::NothingIsDue, &["shop.a"], Some(50 * MS), now);
         claim_finding(&mut next, &at(now), vec![claim("shop.a", 0)], false);
-        assert_eq!(step(&mut next, &with_shop(now, 1, 0, 0)), Step::ReadDue);
+        assert_eq!(step(&mut next, &busy(now)), Step::ReadDue);
         next.read_due(Due { topics: vec![], next: Some(50 * MS) }, now, now);
 
-        assert_eq!(step(&mut next, &with_shop(now, 1, 0, 0)), wait(51 * MS), "a call is under way");
+        assert_eq!(step(&mut next, &busy(now)), wait(51 * MS), "a call is under way");
         assert_eq!(step(&mut next, &unwritten()), Step::Wait(Wait::Results), "its result is not written");
         assert_eq!(step(&mut next, &at(now)), Step::ReadDue, "its result may have let another message go");
         next.read_due(Due::default(), now, now);

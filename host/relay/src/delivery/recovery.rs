@@ -6,17 +6,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use outboxd_base::handler::Handlers;
 use outboxd_base::outage::Outage;
-use outboxd_core::failure::{Outages, Position, Sleepers, Wait};
-use outboxd_store::{OutboxRetries, OutboxStore, SleeperPage, StoreError};
+use outboxd_base::plugins::Plugins;
+use outboxd_core::failure::{Outages, Position, Sleeper, Sleepers, Wait};
+use outboxd_store::delivery::{DeliveryStore, Waiting, WaitingPage};
+use outboxd_store::{SleeperPage, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use super::slots::now;
+use super::waker::Waker;
+
 /// The messages of a topic that are read, and at most woken, at once.
 const PAGE: u32 = 250;
+
+/// The most topics of which a page is read at once. They take turns.
+const TOPICS_AT_ONCE: usize = 16;
 
 /// The interval between pages. It is at least four times as long as they took.
 const PAGE_EVERY: Duration = Duration::from_millis(100);
@@ -37,7 +44,8 @@ pub struct Recovery {
     /// Locked before `outages`.
     topics: Mutex<BTreeMap<Arc<str>, Topic>>,
     outages: Arc<Mutex<Outages>>,
-    handlers: Arc<dyn Handlers>,
+    plugins: Arc<dyn Plugins>,
+    waker: Arc<Waker>,
     /// Whether the outbox was seen with unfinished messages since the last search. Without any, no timer runs.
     has_messages: AtomicBool,
     started: Notify,
@@ -45,6 +53,8 @@ pub struct Recovery {
 
 struct Topic {
     sleepers: Sleepers,
+    /// When it last had its turn for a page.
+    chosen_at: Instant,
     /// Until when the next page waits for the last one's messages.
     draining_until: Option<Instant>,
 }
@@ -58,8 +68,15 @@ struct Sweeping {
 }
 
 impl Recovery {
-    pub fn new(outages: Arc<Mutex<Outages>>, handlers: Arc<dyn Handlers>) -> Recovery {
-        Recovery { topics: Mutex::default(), outages, handlers, has_messages: false.into(), started: Notify::new() }
+    pub fn new(outages: Arc<Mutex<Outages>>, plugins: Arc<dyn Plugins>, waker: Arc<Waker>) -> Recovery {
+        Recovery {
+            topics: Mutex::default(),
+            outages,
+            plugins,
+            waker,
+            has_messages: false.into(),
+            started: Notify::new(),
+        }
     }
 
     /// Notes that the outbox has messages that are not finished.
@@ -76,8 +93,7 @@ impl Recovery {
     }
 
     /// Runs until `end` is cancelled. `woken` is notified when messages have become due.
-    pub async fn run(&self, store: &dyn OutboxStore, woken: &Notify, end: CancellationToken) {
-        let Some(store) = store.retries() else { return };
+    pub async fn run(&self, store: &dyn DeliveryStore, woken: &Notify, end: CancellationToken) {
         let (mut outage, running_since) = (Outage::new("waking retries"), Instant::now());
         let mut next_discovery = running_since;
         loop {
@@ -108,9 +124,9 @@ impl Recovery {
 
     fn sweeping(&self) -> Vec<Sweeping> {
         let mut topics = self.topics.lock();
-        let wanted = topics.iter_mut().filter_map(|(topic, Topic { sleepers, draining_until })| {
-            let route = self.handlers.route(topic)?;
-            sleepers.serve(&route.plugin, self.handlers.digest(topic).as_ref(), now());
+        let wanted = topics.iter_mut().filter_map(|(topic, Topic { sleepers, draining_until, .. })| {
+            let route = self.plugins.route(topic)?;
+            sleepers.serve(&route.plugin, self.plugins.digest(topic).as_ref(), now());
             sleepers.wants_page(&mut self.outages.lock(), now()).then(|| Sweeping {
                 topic: topic.clone(),
                 after: sleepers.position(),
@@ -119,12 +135,18 @@ impl Recovery {
                 draining_until: *draining_until,
             })
         });
-        wanted.collect()
+        let mut wanted = Vec::from_iter(wanted);
+        wanted.sort_by_key(|sweeping| topics.get(&sweeping.topic).map(|topic| topic.chosen_at));
+        wanted.truncate(TOPICS_AT_ONCE);
+        for Sweeping { topic, .. } in &wanted {
+            topics.entry(topic.clone()).and_modify(|topic| topic.chosen_at = Instant::now());
+        }
+        wanted
     }
 
     async fn sweep(
         &self,
-        store: &dyn OutboxRetries,
+        store: &dyn DeliveryStore,
         sweeping: Vec<Sweeping>,
         discovers: bool,
         woken: &Notify,
@@ -138,12 +160,16 @@ impl Recovery {
             if end.is_cancelled() || (is_behind && draining_until.is_some_and(|until| Instant::now() < until)) {
                 continue;
             }
-            let page = match due_ms {
-                Some(_) => store.sleepers(SleeperPage { topic: &topic, after, within, limit: PAGE }).await?,
-                None => Vec::new(),
+            let WaitingPage { messages: mut page, next } = match due_ms {
+                Some(_) => {
+                    store.waiting(Waiting::Failed, SleeperPage { topic: &topic, after, within, limit: PAGE }).await?
+                }
+                None => WaitingPage::default(),
             };
+            // The sweep continues after the last message that it is given.
+            page.extend(next.map(|position| Sleeper { position, last: None }));
             let chosen = self.topics.lock().get_mut(&topic).map_or(Vec::new(), |known| {
-                let chosen = known.sleepers.choose(&page, page.len() < PAGE as usize, &mut self.outages.lock(), now());
+                let chosen = known.sleepers.choose(&page, next.is_none(), &mut self.outages.lock(), now());
                 known.draining_until = (chosen.len() > 1).then(|| Instant::now() + DRAIN_WAIT_MAX);
                 chosen
             });
@@ -153,12 +179,13 @@ impl Recovery {
             }
         }
         let mut topics = self.topics.lock();
-        topics.retain(|topic, known| match self.handlers.route(topic) {
+        topics.retain(|topic, known| match self.plugins.route(topic) {
             Some(_) => !known.sleepers.is_empty(),
             None => live.contains_key(&**topic),
         });
         if discovers {
             self.has_messages.store(false, Relaxed);
+            self.waker.look_in(live.keys());
             live.into_keys().for_each(|topic| _ = topics.entry(topic.into()).or_insert_with(Topic::new));
         }
         Ok(())
@@ -172,11 +199,6 @@ impl Recovery {
 
 impl Topic {
     fn new() -> Topic {
-        Topic { sleepers: Sleepers::new(now()), draining_until: None }
+        Topic { sleepers: Sleepers::new(now()), chosen_at: Instant::now(), draining_until: None }
     }
-}
-
-/// The time as the core takes it. It is virtual in a simulation.
-pub fn now() -> std::time::Instant {
-    Instant::now().into_std()
 }

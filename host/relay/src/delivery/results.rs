@@ -9,14 +9,14 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use outboxd_core::Transition;
-use outboxd_store::OutboxStore;
+use outboxd_store::delivery::DeliveryStore;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::backlog::LockedBacklog;
 use super::batch::{Batch, PendingResult, Statement};
 use super::isolator::Isolator;
+use super::locked::LockedBacklog;
 use super::writer::Writer;
 
 /// The most results in one statement.
@@ -59,14 +59,14 @@ pub struct Batcher {
     flush: Arc<Notify>,
     queued: Arc<AtomicUsize>,
     retry: Arc<Notify>,
-    store: Arc<dyn OutboxStore>,
+    store: Arc<dyn DeliveryStore>,
     locked: Arc<LockedBacklog>,
 }
 
 impl Results {
     /// `permits` is the size of the result buffer. Each call takes a slot before it starts, and keeps it until its
     /// result is written.
-    pub fn new(store: Arc<dyn OutboxStore>, permits: usize) -> (Results, Batcher) {
+    pub fn new(store: Arc<dyn DeliveryStore>, permits: usize) -> (Results, Batcher) {
         let (sender, receiver) = mpsc::unbounded_channel();
         let results = Results {
             queue: sender,
@@ -177,13 +177,16 @@ fn should_linger(ready: &[PendingResult]) -> bool {
 
 /// Sorts the results into one batch per statement, and leaves repeated results of the same message in `ready`. A relay that
 /// stalled past its lease may have claimed a message twice, and a statement can settle each message only once.
-fn take_batches(ready: &mut Vec<PendingResult>) -> [Batch; 3] {
+fn take_batches(ready: &mut Vec<PendingResult>) -> [Batch; 4] {
     let mut seen = HashSet::with_capacity(ready.len());
-    let [mut plain, mut publishing, mut released] =
-        [Statement::Settle, Statement::Settle, Statement::Release].map(|statement| Batch::new(statement, false));
+    let [mut plain, mut publishing, mut released, mut held_back] =
+        [Statement::Settle, Statement::Settle, Statement::Release, Statement::Release]
+            .map(|statement| Batch::new(statement, false));
     plain.settlements.reserve(ready.len());
     for result in ready.extract_if(.., |result| seen.insert(result.settlement.id)) {
         let batch = match result.settlement.transition {
+            // Only the statement that changes no key keeps one history entry for repeated holds.
+            _ if result.note.as_ref().is_some_and(|note| note.carryover.held_back) => &mut held_back,
             Transition::Released { .. } => &mut released,
             // Follow-ups go in a separate batch, because they need the insert privilege and may be rejected.
             _ if result.publishes() => &mut publishing,
@@ -191,7 +194,7 @@ fn take_batches(ready: &mut Vec<PendingResult>) -> [Batch; 3] {
         };
         batch.push(result.settlement, result.note, result.holds);
     }
-    [plain, publishing, released]
+    [plain, publishing, released, held_back]
 }
 
 #[cfg(test)]

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use outboxd_base::outage::Outage;
 use outboxd_core::{LeaseStatus, Settlement, Transition};
-use outboxd_store::{OutboxStore, StoreError};
+use outboxd_store::StoreError;
+use outboxd_store::delivery::DeliveryStore;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -16,7 +17,7 @@ use super::batch::Batch;
 
 /// Runs one statement at a time.
 pub struct Writer {
-    pub store: Arc<dyn OutboxStore>,
+    pub store: Arc<dyn DeliveryStore>,
     pub outage: Outage,
     /// Notified when a written result makes a message or a key due later.
     retry: Arc<Notify>,
@@ -24,7 +25,7 @@ pub struct Writer {
 
 impl Writer {
     /// `doing` describes the work in log lines about outages.
-    pub fn new(doing: &'static str, store: Arc<dyn OutboxStore>, retry: Arc<Notify>) -> Self {
+    pub fn new(doing: &'static str, store: Arc<dyn DeliveryStore>, retry: Arc<Notify>) -> Self {
         Writer { store, outage: Outage::new(doing), retry }
     }
 

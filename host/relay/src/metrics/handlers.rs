@@ -1,65 +1,43 @@
-//! A wrapper around [`Handlers`] that records the duration of each call.
+//! A wrapper around plugins that records the duration of each call.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use metrics::{Histogram, histogram};
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, PluginConcurrency, Route};
-use outboxd_base::schedule::Schedule;
+use outboxd_base::plugins::{CallControl, CallResult, Handler, Layer, PluginStatus, Plugins, Route};
 use outboxd_core::Claim;
-use outboxd_core::failure::{CallDetails, Past};
+use outboxd_core::failure::Previous;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::labels::TopicLabels;
 
-/// [`Handlers`] whose calls are timed.
+/// Plugins whose calls are timed.
 pub struct MeteredHandlers {
-    inner: Arc<dyn Handlers>,
+    inner: Arc<dyn Plugins>,
     times: Arc<CallTimes>,
 }
 
 impl MeteredHandlers {
-    pub fn new(inner: Arc<dyn Handlers>) -> Self {
+    pub(crate) fn around(inner: Arc<dyn Plugins>) -> Self {
         MeteredHandlers { inner, times: Arc::default() }
     }
 }
 
-impl Handlers for MeteredHandlers {
-    fn route(&self, topic: &str) -> Option<Route> {
-        let route = self.inner.route(topic)?;
+impl Layer for MeteredHandlers {
+    fn inner(&self) -> &dyn Plugins {
+        &*self.inner
+    }
+
+    fn wrap_route(&self, route: Route) -> Route {
         let handler = MeteredHandler { inner: route.handler, plugin: route.plugin.clone(), times: self.times.clone() };
-        Some(Route { handler: Arc::new(handler), ..route })
+        Route { handler: Arc::new(handler), ..route }
     }
 
-    fn plugins(&self) -> usize {
-        self.inner.plugins()
-    }
-
-    fn digest(&self, topic: &str) -> Option<Arc<str>> {
-        self.inner.digest(topic)
-    }
-
-    fn dead_letter_topics(&self, topic: &str) -> Vec<String> {
-        self.inner.dead_letter_topics(topic)
-    }
-
-    fn schedules(&self) -> Vec<Schedule> {
-        self.inner.schedules()
-    }
-
-    fn routing(&self) -> Vec<outboxd_core::Routing> {
-        self.inner.routing()
-    }
-
-    fn is_loading(&self) -> bool {
-        self.inner.is_loading()
-    }
-
-    fn concurrency(&self) -> Vec<PluginConcurrency> {
-        self.inner.concurrency()
+    fn wrap_statuses(&self) -> Vec<PluginStatus> {
+        self.inner.statuses()
     }
 }
 
@@ -71,15 +49,13 @@ struct MeteredHandler {
 
 #[async_trait]
 impl Handler for MeteredHandler {
-    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
-        self.attempt(claim, &Past::default(), call).await.0
-    }
-
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, CallDetails) {
+    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
         let started = Instant::now();
-        let handled = self.inner.attempt(claim, past, call).await;
-        self.times.of(&claim.message.topic, &self.plugin).record(started.elapsed().as_secs_f64());
-        handled
+        let result = self.inner.attempt(claim, previous, call).await;
+        if !result.paced.is_held_back() {
+            self.times.of(&claim.message.topic, &self.plugin).record(started.elapsed().as_secs_f64());
+        }
+        result
     }
 
     fn threads(&self) -> Option<Handle> {

@@ -6,18 +6,19 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use metrics::{Histogram, Label, counter, histogram};
-use outboxd_core::failure::{Past, Position, Sleeper};
+use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, Reason, RestCause, Settlement, Transition, one_line};
-use outboxd_store::{ClaimTerms, Claimed, Due, Notes, OutboxRetries, OutboxStore, SleeperPage, StoreError, Wake};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
+use outboxd_store::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 
 use super::fleet::FleetMetrics;
 use super::labels::{OutboxLabels, TopicLabels};
 use super::recent::{Failure, Recent};
 use super::writes::Statement;
 
-/// An [`OutboxStore`] that counts claims and results by the rows that its statements return.
+/// A [`DeliveryStore`] that counts claims and results by the rows that its statements return.
 pub struct Metered {
-    inner: Arc<dyn OutboxStore>,
+    inner: Arc<dyn DeliveryStore>,
     topics: Arc<TopicLabels>,
     /// The outbox's name, if the relay has several.
     outbox: Option<(Arc<str>, Arc<OutboxLabels>)>,
@@ -29,7 +30,8 @@ const ERROR_CHARS_MAX: usize = 500;
 
 impl Metered {
     /// Counts in `recent` too, for the page.
-    pub fn new(inner: Arc<dyn OutboxStore>, recent: Arc<Recent>) -> Self {
+    #[doc(hidden)]
+    pub fn around(inner: Arc<dyn DeliveryStore>, recent: Arc<Recent>) -> Self {
         Metered { inner, topics: Arc::default(), outbox: None, recent }
     }
 
@@ -46,7 +48,7 @@ impl Metered {
 
     fn note_claims(&self, claimed: &Claimed) {
         let mut counts: HashMap<&str, u64> = HashMap::new();
-        for claim in &claimed.claims {
+        for (claim, _) in &claimed.claims {
             *counts.entry(&claim.message.topic).or_default() += 1;
             if claim.lapsed {
                 counter!("outboxd_leases_lapsed_total").increment(1);
@@ -57,11 +59,7 @@ impl Metered {
         }
     }
 
-    fn inner_retries(&self) -> Result<&dyn OutboxRetries, StoreError> {
-        self.inner.retries().ok_or_else(|| StoreError::Broken("this outbox cannot wake retries".into()))
-    }
-
-    fn note(&self, settlements: &[Settlement], statuses: &[LeaseStatus]) {
+    fn note(&self, settlements: &[Settlement], notes: &Notes, statuses: &[LeaseStatus]) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut topics: HashMap<&Arc<str>, Settled> = HashMap::new();
         for (settlement, status) in settlements.iter().zip(statuses) {
@@ -77,7 +75,9 @@ impl Metered {
                 settled.times.get_or_insert_with(new).record(since_publish.as_secs_f64());
             }
             self.count_pause(settlement, &settled.label);
-            self.note_failure(settlement, &settled.label, now);
+            if !notes.get(&settlement.id).is_some_and(|note| note.carryover.held_back) {
+                self.note_failure(settlement, &settled.label, now);
+            }
         }
         for (topic, settled) in topics {
             for (result, count) in settled.results {
@@ -135,33 +135,15 @@ impl Settled {
 }
 
 #[async_trait]
-impl OutboxStore for Metered {
+impl DeliveryStore for Metered {
     async fn due_topics(&self) -> Result<Due, StoreError> {
         let due = self.recent.writes.note(Statement::DueTopics, self.inner.due_topics().await);
         self.recent.activity.note();
         due
     }
 
-    async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
-        let claimed = self.recent.writes.note(Statement::Claim, self.inner.claim(lanes, lease, lapses_max).await)?;
-        self.note_claims(&claimed);
-        Ok(claimed)
-    }
-
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
         self.inner.renew(held, lease).await
-    }
-
-    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        let statuses = self.recent.writes.note(Statement::Settle, self.inner.settle(settlements).await)?;
-        self.note(settlements, &statuses);
-        Ok(statuses)
-    }
-
-    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        let statuses = self.inner.release(released).await?;
-        self.note(released, &statuses);
-        Ok(statuses)
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
@@ -178,10 +160,6 @@ impl OutboxStore for Metered {
 
     fn endpoints(&self) -> Option<&dyn outboxd_store::OutboxEndpoints> {
         self.inner.endpoints()
-    }
-
-    fn retries(&self) -> Option<&dyn OutboxRetries> {
-        self.inner.retries().map(|_| self as &dyn OutboxRetries)
     }
 
     async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
@@ -201,34 +179,35 @@ impl OutboxStore for Metered {
     fn watches(&self) -> bool {
         self.inner.watches()
     }
-}
 
-#[async_trait]
-impl OutboxRetries for Metered {
-    async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
-        let claimed = self.inner_retries()?.claim_with(lanes, terms).await;
-        self.recent.writes.note(Statement::Claim, claimed).inspect(|(claimed, _)| self.note_claims(claimed))
+    fn can_wake(&self) -> bool {
+        self.inner.can_wake()
     }
 
-    async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        let statuses = self.inner_retries()?.settle_with(settlements, notes).await;
-        self.recent.writes.note(Statement::Settle, statuses).inspect(|statuses| self.note(settlements, statuses))
+    async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
+        let claimed = self.inner.claim(lanes, terms).await;
+        self.recent.writes.note(Statement::Claim, claimed).inspect(|claimed| self.note_claims(claimed))
     }
 
-    async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.inner_retries()?.release_with(released, notes).await.inspect(|statuses| self.note(released, statuses))
+    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        let statuses = self.inner.settle(settlements, notes).await;
+        self.recent.writes.note(Statement::Settle, statuses).inspect(|statuses| self.note(settlements, notes, statuses))
+    }
+
+    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        self.inner.release(released, notes).await.inspect(|statuses| self.note(released, notes, statuses))
     }
 
     async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
-        self.inner_retries()?.live_topics().await
+        self.inner.live_topics().await
     }
 
-    async fn sleepers(&self, page: SleeperPage<'_>) -> Result<Vec<Sleeper>, StoreError> {
-        self.inner_retries()?.sleepers(page).await
+    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
+        self.inner.waiting(kind, page).await
     }
 
     async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError> {
-        let woken = self.inner_retries()?.wake(topic, messages).await?;
+        let woken = self.inner.wake(topic, messages).await?;
         counter!("outboxd_retries_woken_total", self.labels(&self.topics.label(topic), None)).increment(woken);
         Ok(woken)
     }
@@ -240,7 +219,12 @@ mod tests {
     use outboxd_core::{Claim, Order, Rest};
     use outboxd_store::{MemoryMessage, MemoryStore};
 
-    use super::*;
+    use outboxd_core::{Lane, Reason, RestCause, Settlement, Transition};
+    use outboxd_store::OutboxStore;
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use super::{Metered, Recent};
     use outboxd_core::TOPIC_LABELS_MAX;
 
     #[test]

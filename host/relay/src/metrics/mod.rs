@@ -9,6 +9,7 @@ mod fleet;
 mod gauges;
 mod handlers;
 mod labels;
+mod limits;
 mod metered;
 mod recent;
 mod refusal;
@@ -24,6 +25,8 @@ use tokio_util::sync::CancellationToken;
 pub use fleet::{Figures, FleetMetrics};
 pub use gauges::{Gauges, Snapshot, count_until, export_database_up, tell_unrouted, watch_until};
 pub use handlers::MeteredHandlers;
+#[doc(hidden)]
+pub use limits::export_limits_until;
 pub use metered::Metered;
 pub use outboxd_core::TOPIC_LABELS_MAX as TOPICS_MAX;
 pub use recent::{Failure, Recent};

@@ -18,9 +18,9 @@ use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig as _, WithHttp
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
-use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, PluginConcurrency, Route};
-use outboxd_base::schedule::Schedule;
-use outboxd_core::failure::{CallDetails, Past};
+use outboxd_base::handler::{Handlers, adapt};
+use outboxd_base::plugins::{CallControl, CallResult, Handler, Layer, PluginStatus, Plugins, Route};
+use outboxd_core::failure::Previous;
 use outboxd_core::{Claim, Outcome};
 
 const PATH: &str = "/v1/traces";
@@ -58,7 +58,7 @@ impl Traces {
 
     /// Wraps `handlers`, so that each attempt has a span.
     pub fn around(&self, handlers: Arc<dyn Handlers>) -> Arc<dyn Handlers> {
-        Arc::new(TracedHandlers { inner: handlers, tracer: self.0.tracer(SCOPE) })
+        Arc::new(TracedHandlers { inner: adapt(handlers), tracer: self.0.tracer(SCOPE) })
     }
 
     /// Sends the last spans, within `at_most`.
@@ -69,44 +69,23 @@ impl Traces {
 }
 
 struct TracedHandlers {
-    inner: Arc<dyn Handlers>,
+    inner: Arc<dyn Plugins>,
     tracer: SdkTracer,
 }
 
-impl Handlers for TracedHandlers {
-    fn route(&self, topic: &str) -> Option<Route> {
-        let route = self.inner.route(topic)?;
+impl Layer for TracedHandlers {
+    fn inner(&self) -> &dyn Plugins {
+        &*self.inner
+    }
+
+    fn wrap_route(&self, route: Route) -> Route {
         let (plugin, tracer) = (route.plugin.clone(), self.tracer.clone());
         let handler = Arc::new(TracedHandler { inner: route.handler, plugin, tracer });
-        Some(Route { handler, ..route })
+        Route { handler, ..route }
     }
 
-    fn plugins(&self) -> usize {
-        self.inner.plugins()
-    }
-
-    fn digest(&self, topic: &str) -> Option<Arc<str>> {
-        self.inner.digest(topic)
-    }
-
-    fn dead_letter_topics(&self, topic: &str) -> Vec<String> {
-        self.inner.dead_letter_topics(topic)
-    }
-
-    fn schedules(&self) -> Vec<Schedule> {
-        self.inner.schedules()
-    }
-
-    fn routing(&self) -> Vec<outboxd_core::Routing> {
-        self.inner.routing()
-    }
-
-    fn is_loading(&self) -> bool {
-        self.inner.is_loading()
-    }
-
-    fn concurrency(&self) -> Vec<PluginConcurrency> {
-        self.inner.concurrency()
+    fn wrap_statuses(&self) -> Vec<PluginStatus> {
+        self.inner.statuses()
     }
 }
 
@@ -122,11 +101,7 @@ impl Handler for TracedHandler {
         self.inner.threads()
     }
 
-    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
-        self.attempt(claim, &Past::default(), call).await.0
-    }
-
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, CallDetails) {
+    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
         let message = &claim.message;
         let propagator = TraceContextPropagator::new();
         let producers = propagator.extract_with_context(&Context::new(), &Headers(&message.headers));
@@ -148,7 +123,12 @@ impl Handler for TracedHandler {
         let own = Context::new().with_remote_span_context(span.span_context().clone());
         propagator.inject_context(&own, &mut headers);
         let traced = Arc::new(carrying(claim, headers.remove(TRACEPARENT)));
-        let (mut handled, details) = self.inner.attempt(&traced, past, call).await;
+        let mut result = self.inner.attempt(&traced, previous, call).await;
+        if result.paced.is_held_back() {
+            span.set_attribute(KeyValue::new("outboxd.outcome", "held-back"));
+            return result;
+        }
+        let handled = &mut result.handled;
 
         let (word, error) = parts(&handled.outcome);
         span.set_attribute(KeyValue::new("outboxd.outcome", word));
@@ -160,7 +140,7 @@ impl Handler for TracedHandler {
             handled.clues.get_or_insert_default().trace_id = Some(span.span_context().trace_id().to_string());
         }
         span.end();
-        (handled, details)
+        result
     }
 }
 

@@ -85,7 +85,7 @@ impl<D: Database> Cancellations for D {
     }
 }
 
-/// Implements [`crate::OutboxStore::cancelled`].
+/// Implements [`crate::delivery::DeliveryStore::cancelled`].
 pub(crate) async fn cancelled(database: &impl Database, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
     let rows: Vec<(Text,)> = database.rows_for(Reader::Attempt, query!(database.sql().cancelled, ids)).await?;
     Ok(rows.into_iter().filter_map(|(id,)| id.0.parse().ok().map(MessageId)).collect())

@@ -1,11 +1,11 @@
-//! Implements [`OutboxStore`] and [`OutboxRetries`] for the memory store.
+//! Implements [`DeliveryStore`] for the memory store.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::due_bounds::Starts;
-use outboxd_core::failure::{Past, Pick, Position, Sleeper};
+use outboxd_core::failure::{Pick, Position};
 use outboxd_core::{
     Attempt, Checkpoint, Claim, HISTORY_ENTRIES_MAX, Held, LAPSED_ERROR, Lane, LeaseStatus, Message, MessageId, Order,
     Payload, Reason, Settlement, State,
@@ -14,22 +14,20 @@ use outboxd_core::{
 use super::{MemoryStore, Row, is_live};
 use crate::change::Change;
 use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
+use crate::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
 use crate::effects::Effects;
 use crate::key_updates::KeyUpdate;
 use crate::lookahead::Edge;
-use crate::retries::{past, sleeper};
+use crate::retries::{SleeperRow, past};
 use crate::row::milliseconds;
+use crate::text::Text;
 use crate::turns::{ArrangeMode, end_turns, ended};
-use crate::{ClaimTerms, Claimed, Due, Notes, OutboxRetries, OutboxStore, SleeperPage, StoreError, Wake};
+use crate::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 
 #[async_trait]
-impl OutboxStore for MemoryStore {
+impl DeliveryStore for MemoryStore {
     async fn due_topics(&self) -> Result<Due, StoreError> {
         Ok(self.live_topics().await?.into_iter().collect())
-    }
-
-    async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
-        Ok(self.claim_with(lanes, ClaimTerms::any(lease, lapses_max)).await?.0)
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -45,14 +43,6 @@ impl OutboxStore for MemoryStore {
                 None => LeaseStatus::Lost,
             })
             .collect())
-    }
-
-    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.settle_with(settlements, &Notes::new()).await
-    }
-
-    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.release_with(released, &Notes::new()).await
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
@@ -83,10 +73,6 @@ impl OutboxStore for MemoryStore {
         Some(self)
     }
 
-    fn retries(&self) -> Option<&dyn OutboxRetries> {
-        Some(self)
-    }
-
     async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
         Ok(None)
     }
@@ -94,10 +80,15 @@ impl OutboxStore for MemoryStore {
     async fn wait_for_work(&self, at_most: Duration) -> Wake {
         self.signal.wait(at_most).await
     }
-}
 
-#[async_trait]
-impl OutboxRetries for MemoryStore {
+    fn watches(&self) -> bool {
+        false
+    }
+
+    fn can_wake(&self) -> bool {
+        true
+    }
+
     async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
         let table = self.table();
         let now = table.now();
@@ -113,11 +104,11 @@ impl OutboxRetries for MemoryStore {
         Ok(topics)
     }
 
-    async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
+    async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
         claim(self, lanes, terms).await
     }
 
-    async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         let changes = Change::settles(settlements, self.on_delivered, notes)?;
         let effects = Effects::of(settlements, notes);
         let publishes = effects.publishes();
@@ -128,23 +119,32 @@ impl OutboxRetries for MemoryStore {
         Ok(statuses)
     }
 
-    async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         let changes = Change::releases(released, notes)?;
         Ok(self.apply(released, changes, Effects::default(), |row| row.attempts = row.attempts.saturating_sub(1)))
     }
 
-    async fn sleepers(&self, page: SleeperPage<'_>) -> Result<Vec<Sleeper>, StoreError> {
+    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
         let table = self.table();
         let now = table.now();
         let sleeps = |row: &Row| {
             let is_in_window = (now + 1..=now + milliseconds(page.within)).contains(&row.available_at);
-            row.state == State::Pending && is_in_window && row.reason.is_some() && row.topic == page.topic
+            let is_wanted =
+                row.reason.as_ref().is_some_and(|reason| kind == Waiting::Failed || reason == kind.reason());
+            row.state == State::Pending && is_in_window && is_wanted && row.topic == page.topic
         };
         let rows = table.rows.iter().filter(|(_, row)| sleeps(row));
         let rows = rows.map(|(id, row)| (Position { due_us: row.available_at * 1000, id: *id }, row));
         let rows: BTreeMap<Position, &Row> = rows.filter(|(position, _)| *position > page.start()).collect();
-        let rows = rows.into_iter().take(page.limit as usize);
-        Ok(rows.map(|(position, row)| sleeper(position, row.last_entry().as_deref(), now)).collect())
+        let rows = rows.into_iter().take(page.limit as usize).map(|(position, row)| SleeperRow {
+            id: Text(position.id.to_string()),
+            due_us: position.due_us,
+            last_entry: row.last_entry().map(Text),
+            now_ms: now,
+            is_wanted: true,
+            is_at_bound: false,
+        });
+        kind.page(rows.collect(), page.limit)
     }
 
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
@@ -255,11 +255,15 @@ impl MemoryStore {
             row.last_error = change.error;
             row.delivered_at = (state == State::Delivered).then_some(now);
             row.dead_at = (state == State::Dead).then_some(now);
+            if row.carryover.held_back && change.entry.carryover.held_back {
+                row.history.pop();
+            }
             if row.history.len() >= HISTORY_ENTRIES_MAX {
                 row.history.remove(0);
             }
             row.history.push(change.entry.at(now));
             row.wait = change.entry.wait;
+            row.carryover = change.entry.carryover;
             also(row);
         }
         table.pass_turns(&ended(asked), &keys);

@@ -1,4 +1,4 @@
-//! Implements [`OutboxStore`] and [`OutboxRetries`] for MySQL and MariaDB.
+//! Implements [`DeliveryStore`] for MySQL and MariaDB.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::due_bounds::Poll;
-use outboxd_core::failure::{Past, Position, Sleeper};
+use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
 use uuid::Uuid;
 
@@ -17,41 +17,29 @@ use super::privileges;
 use super::turns::{Locked, hex, start, update_keys};
 use crate::change::{Change, DELETED};
 use crate::claiming::claim;
+use crate::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
 use crate::effects::{Effects, lease_status, saved};
 use crate::invalid_topics::{self, without_invalid};
 use crate::key_updates::KeyUpdate;
 use crate::polling;
-use crate::retries::sleepers;
 use crate::row::{fence, milliseconds};
 use crate::turns::{end_turns, ended};
-use crate::{ClaimTerms, Claimed, Due, Notes, OnDelivered, OutboxRetries, OutboxStore, SleeperPage, StoreError, Wake};
+use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
 
 /// The most history entries in one statement, since each row scans all of them for its own.
 const ENTRIES_MAX: usize = 100;
 
 #[async_trait]
-impl OutboxStore for MySql {
+impl DeliveryStore for MySql {
     async fn due_topics(&self) -> Result<Due, StoreError> {
         let poll = polling::plan(&self.claim_state.bounds);
         Ok(polling::due(&poll, self.poll(&poll).await?))
-    }
-
-    async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
-        Ok(self.claim_with(lanes, ClaimTerms::any(lease, lapses_max)).await?.0)
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
         let renew = |(lease_id, ids): (Uuid, Sql)| fill!(self.sql.renew, ids, lease_id, milliseconds(lease));
         let writes = Writes { statements: by_lease(held).map(renew).collect(), ..Writes::default() };
         self.write_held(held, writes).await
-    }
-
-    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.settle_with(settlements, &Notes::new()).await
-    }
-
-    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.release_with(released, &Notes::new()).await
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
@@ -69,10 +57,6 @@ impl OutboxStore for MySql {
     }
 
     fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {
-        Some(self)
-    }
-
-    fn retries(&self) -> Option<&dyn OutboxRetries> {
         Some(self)
     }
 
@@ -99,19 +83,20 @@ impl OutboxStore for MySql {
     fn watches(&self) -> bool {
         self.member.is_some()
     }
-}
 
-#[async_trait]
-impl OutboxRetries for MySql {
+    fn can_wake(&self) -> bool {
+        true
+    }
+
     async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
         self.poll(&Poll::sweep()).await
     }
 
-    async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
+    async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
         claim(self, lanes, terms).await
     }
 
-    async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         let effects = Effects::of(settlements, notes);
         self.binary_gate.check(&effects, self).await?;
         let statuses =
@@ -131,13 +116,18 @@ impl OutboxRetries for MySql {
         Ok(statuses)
     }
 
-    async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         self.change(released, Change::releases(released, notes)?, &Effects::default()).await
     }
 
-    async fn sleepers(&self, page: SleeperPage<'_>) -> Result<Vec<Sleeper>, StoreError> {
+    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
         let (Position { due_us, id }, within_ms) = (page.start(), milliseconds(page.within));
-        sleepers(self.people.rows(fill!(self.sql.sleepers, page.topic, due_us, id.0, within_ms, page.limit)).await?)
+        kind.page(
+            self.people
+                .rows(fill!(self.sql.sleepers, page.topic, due_us, id.0, within_ms, page.limit, kind.reason()))
+                .await?,
+            page.limit,
+        )
     }
 
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
@@ -213,7 +203,19 @@ impl MySql {
             statements.extend(alike.chunks(ENTRIES_MAX).map(|some| {
                 let entries = list(some.iter().map(|one| one.entry.text()));
                 let is_release = some[0].is_release();
-                fill!(self.sql.settle, ids(some), lease_id, state, after_ms, reason, error, entries, is_release)
+                let is_held_back = some[0].entry.carryover.held_back;
+                fill!(
+                    self.sql.settle,
+                    ids(some),
+                    lease_id,
+                    state,
+                    after_ms,
+                    reason,
+                    error,
+                    entries,
+                    is_release,
+                    is_held_back
+                )
             }));
         }
         statements

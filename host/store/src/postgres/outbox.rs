@@ -1,11 +1,11 @@
-//! Implements [`OutboxStore`] and [`OutboxRetries`] for PostgreSQL.
+//! Implements [`DeliveryStore`] for PostgreSQL.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::due_bounds::{Poll, Starts};
-use outboxd_core::failure::{Past, Pick, Position, Sleeper};
+use outboxd_core::failure::{Pick, Position};
 use outboxd_core::{Checkpoint, Held, KEY_FAILURES_MAX, Lane, LeaseStatus, MessageId, Order, Settlement};
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgRow;
@@ -16,23 +16,19 @@ use super::{Postgres, claimed};
 use crate::change::{Change, DELETED, only_deletes};
 use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
 use crate::database::{Database, query};
+use crate::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
 use crate::effects::{Effects, lease_status, saved};
 use crate::lookahead::Edge;
 use crate::polling;
-use crate::retries::sleepers;
 use crate::row::{HeldRow, fence, in_order, milliseconds, of_lanes, statuses};
 use crate::turns::{ArrangeMode, end_turns, window};
-use crate::{ClaimTerms, Claimed, Due, Notes, OnDelivered, OutboxRetries, OutboxStore, SleeperPage, StoreError, Wake};
+use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
 
 #[async_trait]
-impl OutboxStore for Postgres {
+impl DeliveryStore for Postgres {
     async fn due_topics(&self) -> Result<Due, StoreError> {
         let poll = polling::plan(&self.claim_state.bounds);
         Ok(polling::due(&poll, self.poll(&poll).await?))
-    }
-
-    async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
-        Ok(self.claim_with(lanes, ClaimTerms::any(lease, lapses_max)).await?.0)
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -57,14 +53,6 @@ impl OutboxStore for Postgres {
         statuses(held.iter().copied(), rows)
     }
 
-    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.settle_with(settlements, &Notes::new()).await
-    }
-
-    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.release_with(released, &Notes::new()).await
-    }
-
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
         let query = sqlx::query(AssertSqlSafe(self.sql.save.clone())).persistent(self.prepared);
         let query = query.bind(held.id.0).bind(held.lease_id.0).bind(checkpoint.to_column());
@@ -84,10 +72,6 @@ impl OutboxStore for Postgres {
     }
 
     fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {
-        Some(self)
-    }
-
-    fn retries(&self) -> Option<&dyn OutboxRetries> {
         Some(self)
     }
 
@@ -112,20 +96,21 @@ impl OutboxStore for Postgres {
     fn watches(&self) -> bool {
         self.member.is_some()
     }
-}
 
-#[async_trait]
-impl OutboxRetries for Postgres {
+    fn can_wake(&self) -> bool {
+        true
+    }
+
     async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
         self.poll(&Poll::sweep()).await
     }
 
-    async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
+    async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
         self.long_lease.announce(terms.lease, async { self.execute(query!(self.sql.long_lease)).await }).await?;
         claim(self, lanes, terms).await
     }
 
-    async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         let effects = Effects::of(settlements, notes);
         self.binary_gate.check(&effects, self).await?;
         let settled = if settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered)) {
@@ -147,10 +132,10 @@ impl OutboxRetries for Postgres {
         statuses(settlements.iter().map(fence), rows)
     }
 
-    async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         let changes = Change::releases(released, notes)?;
-        let frees_keys = changes.iter().any(|change| change.frees_key);
-        let release = async |changes| match frees_keys {
+        let updates_keys = changes.iter().any(Change::updates_key);
+        let release = async |changes| match updates_keys {
             true => self.settle_any(released, changes, &Effects::default()).await,
             false => self.release_all(changes).await,
         };
@@ -164,11 +149,11 @@ impl OutboxRetries for Postgres {
         statuses(released.iter().map(fence), rows)
     }
 
-    async fn sleepers(&self, page: SleeperPage<'_>) -> Result<Vec<Sleeper>, StoreError> {
+    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
         let query = sqlx::query_as(AssertSqlSafe(self.sql.sleepers.clone())).persistent(self.prepared);
         let query = query.bind(page.topic.to_owned()).bind(page.start().due_us).bind(page.start().id.0);
-        let query = query.bind(milliseconds(page.within)).bind(i64::from(page.limit));
-        sleepers(self.people.run(move |connection| Box::pin(query.fetch_all(connection))).await?)
+        let query = query.bind(milliseconds(page.within)).bind(i64::from(page.limit)).bind(kind.reason());
+        kind.page(self.people.run(move |connection| Box::pin(query.fetch_all(connection))).await?, page.limit)
     }
 
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {

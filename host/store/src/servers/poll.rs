@@ -79,7 +79,7 @@ impl Member {
         Arc::new(Member { signal: Arc::default(), poll_interval, state: Mutex::default(), _database: database })
     }
 
-    /// Implements [`crate::OutboxStore::wait_for_work`].
+    /// Implements [`crate::delivery::DeliveryStore::wait_for_work`].
     pub(crate) async fn wait(&self, at_most: Duration) -> Wake {
         let is_polled = {
             let mut state = self.state.lock();

@@ -1,4 +1,4 @@
-//! Implements [`OutboxStore`] and [`OutboxRetries`] for SQLite.
+//! Implements [`DeliveryStore`] for SQLite.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::due_bounds::Starts;
-use outboxd_core::failure::{Past, Pick, Position, Sleeper};
+use outboxd_core::failure::{Pick, Position};
 use outboxd_core::{Checkpoint, Held, Lane, LeaseId, LeaseStatus, MessageId, Order, Settlement};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Connection};
@@ -17,23 +17,19 @@ use super::turns::{FAILURES_MAX, arrange_keys, lanes_json, start_columns};
 use crate::change::{Change, only_deletes};
 use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
 use crate::database::{Database, query};
+use crate::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
 use crate::effects::{Effects, lease_status, saved};
 use crate::invalid_topics::{self, without_invalid};
 use crate::key_updates::KeyUpdate;
 use crate::lookahead::Edge;
-use crate::retries::sleepers;
 use crate::row::{ClaimRow, HeldRow, fence, in_order, milliseconds, of_lanes, statuses};
 use crate::turns::{ArrangeMode, end_turns, ended, slots_max, window};
-use crate::{ClaimTerms, Claimed, Due, Notes, OnDelivered, OutboxRetries, OutboxStore, SleeperPage, StoreError, Wake};
+use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
 
 #[async_trait]
-impl OutboxStore for Sqlite {
+impl DeliveryStore for Sqlite {
     async fn due_topics(&self) -> Result<Due, StoreError> {
         Ok(self.live_topics().await?.into_iter().collect())
-    }
-
-    async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
-        Ok(self.claim_with(lanes, ClaimTerms::any(lease, lapses_max)).await?.0)
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -47,14 +43,6 @@ impl OutboxStore for Sqlite {
             .write(move |connection| Box::pin(sqlx::query_as(sql).bind(pairs).bind(lease_ms).fetch_all(connection)))
             .await?;
         statuses(held.iter().copied(), rows)
-    }
-
-    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.settle_with(settlements, &Notes::new()).await
-    }
-
-    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.release_with(released, &Notes::new()).await
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
@@ -78,10 +66,6 @@ impl OutboxStore for Sqlite {
         Some(self)
     }
 
-    fn retries(&self) -> Option<&dyn OutboxRetries> {
-        Some(self)
-    }
-
     async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
         Ok(None)
     }
@@ -99,10 +83,11 @@ impl OutboxStore for Sqlite {
     fn watches(&self) -> bool {
         self.member.is_some()
     }
-}
 
-#[async_trait]
-impl OutboxRetries for Sqlite {
+    fn can_wake(&self) -> bool {
+        true
+    }
+
     async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
         let sql = AssertSqlSafe(self.sql.due_topics.clone());
         let rows: Vec<(Vec<u8>, i64)> =
@@ -115,12 +100,12 @@ impl OutboxRetries for Sqlite {
         Ok(without_invalid(rows, &self.refusals, dead_letter).await)
     }
 
-    async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
+    async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
         self.long_lease.announce(terms.lease, async { self.execute(query!(self.sql.long_lease)).await }).await?;
         claim(self, lanes, terms).await
     }
 
-    async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         let (ended, effects) = (ended(settlements), Effects::of(settlements, notes));
         self.binary_gate.check(&effects, self).await?;
         let only_deletes = settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered));
@@ -149,17 +134,17 @@ impl OutboxRetries for Sqlite {
         statuses(settlements.iter().map(fence), rows)
     }
 
-    async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         let changes = Change::releases(released, notes)?;
         let rows = self.change_held(&changes, vec![self.sql.release.clone()], &[], &Effects::default()).await?;
         statuses(released.iter().map(fence), rows)
     }
 
-    async fn sleepers(&self, page: SleeperPage<'_>) -> Result<Vec<Sleeper>, StoreError> {
+    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
         let query = sqlx::query_as(AssertSqlSafe(self.sql.sleepers.clone())).bind(page.topic.to_owned());
         let query = query.bind(page.start().due_us).bind(page.start().id.to_string());
-        let query = query.bind(milliseconds(page.within)).bind(i64::from(page.limit));
-        sleepers(self.read(move |connection| Box::pin(query.fetch_all(connection))).await?)
+        let query = query.bind(milliseconds(page.within)).bind(i64::from(page.limit)).bind(kind.reason());
+        kind.page(self.read(move |connection| Box::pin(query.fetch_all(connection))).await?, page.limit)
     }
 
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {

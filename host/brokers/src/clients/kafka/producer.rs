@@ -126,7 +126,7 @@ impl Producer {
             | Code::InvalidDifferentRecord => SendError::Refused(why),
             // The name has passed our own check, so the topic is internal or collides with another.
             Code::InvalidTopic => SendError::Denied(format!("{why}; choose another topic")),
-            Code::QueueFull => SendError::Unavailable(why),
+            Code::QueueFull => SendError::Unavailable(why).throttled_if(true),
             Code::MessageTimedOut | Code::OperationTimedOut | Code::TimedOutQueue => {
                 // librdkafka retries after the responses that would name these causes, and reports only the timeout.
                 let advice = "check that the partition has a leader, and as many replicas as min.insync.replicas";

@@ -23,6 +23,9 @@ struct Ack {
 
 #[derive(Deserialize)]
 struct Rejection {
+    /// A status as in HTTP.
+    #[serde(default)]
+    code: u16,
     #[serde(default)]
     err_code: u32,
     description: String,
@@ -31,10 +34,10 @@ struct Rejection {
 /// Succeeds only if the reply names a stream and the message's place in it.
 pub(super) fn judge(subject: &str, reply: &[u8]) -> Result<(), SendError> {
     match serde_json::from_slice(reply) {
-        Ok(Ack { error: Some(Rejection { err_code, description }), .. }) => Err(match err_code {
+        Ok(Ack { error: Some(Rejection { code: status, err_code, description }), .. }) => Err(match err_code {
             code if TOO_LARGE.contains(&code) => SendError::Refused(description),
             IN_PROCESS => SendError::Unknown(description),
-            _ => SendError::Unavailable(description),
+            _ => SendError::Unavailable(description).throttled_if(status == 429),
         }),
         Ok(Ack { stream, seq: Some(1..), .. }) if !stream.is_empty() => Ok(()),
         // Clusters of NATS 2.10.14 to 2.10.29 remember an ID before they store its message, and also if they reject it.

@@ -39,8 +39,26 @@ impl Reply {
         match self.code {
             500.. if self.blames_the_email(step) => SendError::Refused(format!("the server rejected {what}: {self}")),
             500.. => SendError::Denied(format!("the server rejected {what}: {self}")),
-            _ => SendError::Unavailable(format!("the server deferred {what}: {self}")),
+            _ => {
+                SendError::Unavailable(format!("the server deferred {what}: {self}")).throttled_if(self.is_throttling())
+            }
         }
+    }
+
+    /// No code means only that, and greylisting or a full mailbox must not slow other emails. So the words decide.
+    fn is_throttling(&self) -> bool {
+        let text = self.lines.join(" ").to_ascii_lowercase();
+        let phrases = [
+            "throttl",
+            "rate limit",
+            "ratelimit",
+            "rate exceeded",
+            "too many messages",
+            "too much mail",
+            "4.7.28",
+            "4.7.500",
+        ];
+        phrases.iter().any(|phrase| text.contains(phrase))
     }
 
     /// Servers also report a missing login, a forbidden sender or an account's limit after a recipient or the content,

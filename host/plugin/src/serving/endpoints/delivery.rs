@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use metrics::counter;
 use outboxd_base::endpoints::{Endpoints, Recipient};
-use outboxd_base::handler::{CallControl, Handled, Handler};
-use outboxd_core::failure::{CallDetails, Dependency, Past};
+use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
+use outboxd_core::failure::{Dependency, Previous};
 use outboxd_core::{
     Blame, Claim, Contact, DisableCause, EndpointAttempt, EndpointCalls, EndpointCopy, EndpointPolicy,
     EndpointStanding, FailingEndpoints, HealthChange, Outcome, Reason, Target, one_line,
@@ -42,29 +42,29 @@ impl Drop for Slot<'_> {
 
 #[async_trait]
 impl Handler for EndpointDelivery {
-    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
-        self.attempt(claim, &Past::default(), call).await.0
-    }
-
-    async fn attempt(&self, claim: &Arc<Claim>, past: &Past, call: CallControl) -> (Handled, CallDetails) {
+    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
         let Some(endpoints) = call.endpoints.clone() else {
-            return (released(NO_OUTBOX.into()), CallDetails::default());
+            return CallResult::from(released(NO_OUTBOX.into()));
         };
         let endpoint = match self.load(&*endpoints, claim).await {
             Ok(endpoint) => Arc::new(endpoint),
-            Err(refused) => return (*refused, CallDetails::default()),
+            Err(refused) => return CallResult::from(*refused),
         };
         let Some(slot) = self.take_slot(EndpointStanding::after(claim.key_failures)) else {
-            return (self.deferred(), CallDetails::default());
+            return CallResult::from(self.deferred());
         };
         let restored = Arc::new(Claim { message: EndpointCopy::restore(&claim.message), ..**claim });
         let call = CallControl { recipient: Some(endpoint.clone()), ..call };
-        let (mut handled, mut details) = self.inner.attempt(&restored, past, call).await;
+        let mut result = self.inner.attempt(&restored, previous, call).await;
+        if result.paced.is_held_back() {
+            return result;
+        }
+        let CallResult { handled, contacts, .. } = &mut result;
         let contact = *endpoint.contact.lock();
         // The SSRF protection refused the URL. That opens the circuit breaker like any other unreachable endpoint.
         if contact == Contact::Unanswered && !matches!(handled.target, Target::AsksForRest(_)) {
             handled.target = Target::Failed;
-            details.contacts.add(Dependency::endpoint(&endpoint.id));
+            contacts.add(Dependency::endpoint(&endpoint.id));
         }
         let attempt = EndpointAttempt { claim, outcome: &handled.outcome, contact, failing_for: endpoint.failing_for };
         let (seen_failing, max_attempts) = (self.seen_failing(&endpoint), self.version.manifest.retry.max_attempts);
@@ -73,7 +73,7 @@ impl Handler for EndpointDelivery {
             self.record(&*endpoints, &endpoint, change, &mut handled.outcome).await;
         }
         drop(slot);
-        (handled, details)
+        result
     }
 
     fn threads(&self) -> Option<Handle> {

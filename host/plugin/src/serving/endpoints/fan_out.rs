@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use metrics::counter;
-use outboxd_base::handler::{CallControl, Handled, Handler};
+use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
 use outboxd_core::endpoint_rules::{ENDPOINT_HEADER, ENDPOINTS_PER_TENANT_MAX, TENANT_HEADER, TEST_TOPIC};
-use outboxd_core::failure::is_dead_letter_event;
+use outboxd_core::failure::{Previous, is_dead_letter_event};
 use outboxd_core::{
     Claim, EndpointCopy, FollowUp, Lineage, Original, Outcome, Reason, TenantSource, endpoint_wants, one_line,
 };
@@ -22,7 +22,17 @@ pub(crate) struct EndpointFanOut {
 
 #[async_trait]
 impl Handler for EndpointFanOut {
-    async fn handle(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
+    async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, call: CallControl) -> CallResult {
+        self.copy(claim, call).await.into()
+    }
+
+    fn threads(&self) -> Option<tokio::runtime::Handle> {
+        None
+    }
+}
+
+impl EndpointFanOut {
+    async fn copy(&self, claim: &Arc<Claim>, call: CallControl) -> Handled {
         let (plugin, message) = (&*self.version.name, &claim.message);
         if is_dead_letter_event(message) {
             let response_excerpt = Some("a dead-letter event is never sent to customer endpoints".into());

@@ -9,7 +9,7 @@
 mod delivery;
 mod fan_out;
 
-use outboxd_base::handler::Handled;
+use outboxd_base::plugins::Handled;
 use outboxd_core::{Outcome, Reason};
 
 pub(super) use delivery::EndpointDelivery;

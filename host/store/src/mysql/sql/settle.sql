@@ -1,6 +1,6 @@
 -- Writes one transition for messages that a lease still holds: ?1 ids, ?2 lease id, ?3 state, ?4 wait in milliseconds,
 -- ?5 reason, ?6 error, ?7 an entry of the history for each id, ?8 whether it is a release:
--- the attempt is not spent, and lapses stay. It follows settle_moment.sql.
+-- the attempt is not spent, and lapses stay; ?9 whether they are held back, which keeps one entry. It follows settle_moment.sql.
 update {table} force index (primary)
 set state = ?3,
     available_at = if(?3 = 'pending', cast(@outboxd_now as datetime(6)) + interval ?4 * 1000 microsecond, available_at),
@@ -13,7 +13,12 @@ set state = ?3,
     checkpoint = if(?3 = 'delivered', null, checkpoint),
     dead_at = if(?3 = 'dead', cast(@outboxd_now as datetime(6)), null),
     history = json_array_append(
-        if(json_length(history) < 20, history, json_remove(history, '$[0]')),
+        case
+            when ?9 and json_contains_path(history, 'one', concat('$[', greatest(json_length(history), 1) - 1, '].carryover.held_back'))
+                then json_remove(history, concat('$[', json_length(history) - 1, ']'))
+            when json_length(history) < 20 then history
+            else json_remove(history, '$[0]')
+        end,
         '$',
         json_set(
             convert(elt(field(id, ?1), ?7) using utf8mb4),

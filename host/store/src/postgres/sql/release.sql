@@ -1,5 +1,6 @@
 -- Gives back messages whose lease is still held and returns them; the attempt is not spent, and lapses stay: $1 ids, $2
 -- lease ids, $3 milliseconds until due again, $4 reasons, $5 errors, $6 entries of the history.
+-- A message that is held back again keeps one entry for that.
 update {table} as m
 set state = 'pending',
     attempts = greatest(m.attempts - 1, 0),
@@ -7,7 +8,11 @@ set state = 'pending',
     lease_id = null,
     reason = s.reason,
     last_error = s.error,
-    history = case when jsonb_array_length(m.history) < 20 then m.history else m.history - 0 end
+    history = case
+            when m.history -> -1 -> 'carryover' -> 'held_back' = s.entry::jsonb -> 'carryover' -> 'held_back' then m.history - (-1)
+            when jsonb_array_length(m.history) < 20 then m.history
+            else m.history - 0
+        end
         || jsonb_build_array(s.entry::jsonb || jsonb_build_object('at_ms', (extract(epoch from now()) * 1000)::bigint))
 from unnest($1::uuid[], $2::uuid[], $3::bigint[], $4::text[], $5::text[], $6::text[])
     as s (id, lease_id, after_ms, reason, error, entry)

@@ -1,16 +1,33 @@
--- A page of a topic's pending messages that have failed and are not due yet: $1 topic, $2 due time in microseconds and
--- $3 id after which it starts, $4 most milliseconds until they are due, $5 most messages.
+-- A page of a topic's pending messages that are not due yet. It reads at most 2,500 rows, because millions may have been
+-- published with a delay, and returns the last of those too, as the start of the next page.
+-- $1 topic
+-- $2 the due time after which it starts, in microseconds
+-- $3 the ID after which it starts
+-- $4 the most milliseconds until they are due
+-- $5 the most messages
+-- $6 a pattern for their reason
 select
-    o.id::text as id,
-    (extract(epoch from o.available_at::timestamptz) * 1000000)::bigint as due_us,
-    (o.history -> -1)::text as last_entry,
-    (extract(epoch from now()) * 1000)::bigint as now_ms
-from only {table} as o
-where o.topic = $1
-    and o.state in ('pending', 'processing')
-    and (o.available_at, o.id) > (greatest(now(), timestamptz 'epoch' + $2 * interval '1 microsecond'), $3)
-    and o.available_at <= now() + $4 * interval '1 millisecond'
-    and o.state || '' = 'pending'
-    and o.reason is not null
-order by o.available_at, o.id
+    w.id::text as id,
+    (extract(epoch from w.available_at::timestamptz) * 1000000)::bigint as due_us,
+    (w.history -> -1)::text as last_entry,
+    (extract(epoch from now()) * 1000)::bigint as now_ms,
+    w.is_wanted,
+    w.number = 2500 as is_at_bound
+from (
+    select
+        o.id,
+        o.available_at,
+        o.history,
+        (o.state = 'pending' and o.reason like $6) is true as is_wanted,
+        row_number() over (order by o.available_at, o.id) as number
+    from only {table} as o
+    where o.topic = $1
+        and o.state in ('pending', 'processing')
+        and (o.available_at, o.id) > (greatest(now(), timestamptz 'epoch' + $2 * interval '1 microsecond'), $3)
+        and o.available_at <= now() + $4 * interval '1 millisecond'
+    order by o.available_at, o.id
+    limit 2500
+) as w
+where w.is_wanted or w.number = 2500
+order by w.available_at, w.id
 limit $5

@@ -1,6 +1,11 @@
--- The history of message m with the entry of settlement s appended.
+-- The history of message m with the entry of settlement s appended. A message that is held back again keeps one entry for that.
 json_insert(
-    case when json_array_length(m.history) < 20 then m.history else json_remove(m.history, '$[0]') end,
+    case
+        when m.reason = 'overload' and m.history ->> '$[#-1].carryover.held_back' and s.value ->> '$.entry.carryover.held_back'
+            then json_remove(m.history, '$[#-1]')
+        when json_array_length(m.history) < 20 then m.history
+        else json_remove(m.history, '$[0]')
+    end,
     '$[#]',
     json_set(s.value -> 'entry', '$.at_ms', {now})
 )

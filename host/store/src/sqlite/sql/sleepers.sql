@@ -1,17 +1,30 @@
--- A page of a topic's pending messages that have failed and are not due yet: ?1 topic, ?2 due time in microseconds and
--- ?3 id after which it starts, ?4 most milliseconds until they are due, ?5 most messages.
-with clock (now) as materialized (select {now})
+-- A page of a topic's pending messages that are not due yet. It reads at most 2,500 rows, because millions may have been
+-- published with a delay, and returns the last of those too, as the start of the next page.
+-- ?1 topic
+-- ?2 the due time after which it starts, in microseconds
+-- ?3 the ID after which it starts
+-- ?4 the most milliseconds until they are due
+-- ?5 the most messages
+-- ?6 a pattern for their reason
+with clock (now) as materialized (select {now}),
+soonest as (
+    select o.id, o.available_at, (o.state = 'pending' and o.reason like ?6) is true as is_wanted
+    from {table} as o
+    where o.topic = ?1
+        and o.state in ('pending', 'processing')
+        and o.available_at between max((select now from clock) + 1, ?2 / 1000) and (select now from clock) + ?4
+        and (o.available_at > ?2 / 1000 or o.id > ?3)
+    order by o.available_at, o.id
+    limit 2500
+)
 select
-    o.id,
-    cast(o.available_at * 1000 as integer) as due_us,
-    case when json_valid(o.history) then o.history -> '$[#-1]' end as last_entry,
-    (select now from clock) as now_ms
-from {table} as o
-where o.topic = ?1
-    and o.state in ('pending', 'processing')
-    and o.available_at between max((select now from clock) + 1, ?2 / 1000) and (select now from clock) + ?4
-    and (o.available_at > ?2 / 1000 or o.id > ?3)
-    and +o.state = 'pending'
-    and o.reason is not null
-order by o.available_at, o.id
+    w.id,
+    cast(w.available_at * 1000 as integer) as due_us,
+    (select m.history -> '$[#-1]' from {table} as m where m.id = w.id and json_valid(m.history)) as last_entry,
+    (select now from clock) as now_ms,
+    w.is_wanted,
+    w.number = 2500 as is_at_bound
+from (select *, row_number() over (order by available_at, id) as number from soonest) as w
+where w.is_wanted or w.number = 2500
+order by w.number
 limit ?5

@@ -1,5 +1,4 @@
-//! A wrapper around [`Handlers`] that observes each plugin's calls. It sets the automatic concurrency, and notices when a
-//! fixed one is the bottleneck.
+//! Automatic concurrency as a wrapper around [`Handlers`], for programs that embed a relay.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +6,6 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use metrics::gauge;
 use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, PluginConcurrency, Route};
 use outboxd_base::schedule::Schedule;
 use outboxd_core::concurrency::{CONCURRENCY_START, CallEnd, Concurrency, Headroom, Restraint, Started};
@@ -27,7 +25,6 @@ const WAITING_CALL: Duration = Duration::from_millis(20);
 const FULL_FOR: Duration = Duration::from_secs(5);
 /// A reload may give a plugin a concurrency of its own, which is noticed within this time.
 const RECHECK_EVERY: Duration = Duration::from_secs(1);
-const EXPORT_EVERY: Duration = Duration::from_secs(5);
 
 pub struct ObservedHandlers(Arc<Shared>);
 
@@ -235,13 +232,5 @@ fn now() -> Instant {
 
 /// Exports each plugin's limit, and what holds it there, until `end` is cancelled.
 pub async fn export_until(handlers: Arc<dyn Handlers>, end: CancellationToken) {
-    let mut exported = BTreeMap::new();
-    while end.run_until_cancelled(tokio::time::sleep(EXPORT_EVERY)).await.is_some() {
-        for PluginConcurrency { plugin, limit, restraint, .. } in handlers.concurrency() {
-            let cause = |restraint: Restraint| gauge!("outboxd_plugin_concurrency_cause", "plugin" => plugin.to_string(), "cause" => restraint.as_str());
-            exported.insert(plugin.clone(), restraint).into_iter().for_each(|before| cause(before).set(0));
-            cause(restraint).set(1);
-            gauge!("outboxd_plugin_concurrency", "plugin" => plugin.to_string()).set(limit as f64);
-        }
-    }
+    crate::metrics::export_limits_until(outboxd_base::handler::adapt(handlers), end).await;
 }

@@ -10,14 +10,13 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_core::failure::{Past, Pick, RetryShare};
+use outboxd_core::failure::{Pick, RetryShare};
 use outboxd_core::{Lane, Order};
-use outboxd_store::{ClaimTerms, Claimed, OutboxRetries, OutboxStore, StoreError};
-use parking_lot::Mutex;
+use outboxd_store::delivery::{Claimed, DeliveryStore};
+use outboxd_store::{ClaimTerms, StoreError};
 use tokio::time::Instant;
 
-use super::lanes::Grant;
-use super::next::ClaimRequest;
+use crate::capacity::Grant;
 
 /// No index leads to first attempts, so a search for them reads every due retry. If that took this long and found too
 /// few, it is left out for ten times as long, up to the second bound.
@@ -26,35 +25,13 @@ const SLOW_SEARCH: (Duration, Duration) = (Duration::from_millis(20), Duration::
 /// A search of many topics ends after this time, since no other plugin gets messages meanwhile. The next one resumes it.
 const SEARCH_MAX: Duration = Duration::from_millis(100);
 
-/// Each plugin's retries that are running or queued, across all outboxes of a relay.
-#[derive(Default)]
-pub struct RetryCounts(Mutex<BTreeMap<Arc<str>, usize>>);
-
-/// A retry that is running or queued, until this is dropped.
-pub struct HeldRetry(Arc<RetryCounts>, Arc<str>);
-
-impl RetryCounts {
-    pub fn hold(self: &Arc<Self>, plugin: &Arc<str>) -> HeldRetry {
-        *self.0.lock().entry(plugin.clone()).or_default() += 1;
-        HeldRetry(self.clone(), plugin.clone())
-    }
-
-    fn of(&self, plugin: &str) -> usize {
-        self.0.lock().get(plugin).copied().unwrap_or(0)
-    }
-}
-
-impl Drop for HeldRetry {
-    fn drop(&mut self) {
-        self.0.0.lock().entry(self.1.clone()).and_modify(|count| *count -= 1);
-    }
-}
-
 /// Makes the claims of one outbox.
 #[derive(Default)]
 pub struct Claimer {
     /// Whether most of the oldest due messages were retries in the last claim.
     is_crowded: bool,
+    /// Whether none of them was.
+    is_healthy: bool,
     /// The number of each plugin's claims.
     rounds: BTreeMap<Arc<str>, usize>,
     no_search_until: Option<Instant>,
@@ -66,33 +43,26 @@ pub struct Claimer {
 #[derive(Default)]
 struct Taken {
     claimed: Claimed,
-    pasts: Vec<Past>,
     by_topic: HashMap<Arc<str>, usize>,
     /// The topics that have nothing more due.
     drained: HashSet<Arc<str>>,
 }
 
 impl Claimer {
-    /// Claims messages, and returns the past of each in the same order.
     pub async fn claim(
         &mut self,
-        store: &dyn OutboxStore,
-        ClaimRequest { lanes, grants, .. }: &ClaimRequest,
-        retries: &RetryCounts,
+        store: &dyn DeliveryStore,
+        grants: &[Grant],
         terms: ClaimTerms,
-    ) -> Result<(Claimed, Vec<Past>), StoreError> {
-        let Some(store) = store.retries() else {
-            let claimed = store.claim(lanes, terms.lease, terms.lapses_max).await?;
-            let pasts = claimed.claims.iter().map(|claim| Past { is_retry: claim.attempt.0 > 1, ..Past::default() });
-            let pasts = pasts.collect();
-            return Ok((claimed, pasts));
-        };
-        let mut shares: Vec<(&Grant, RetryShare)> = grants.iter().map(|one| (one, self.share(one, retries))).collect();
+    ) -> Result<Claimed, StoreError> {
+        let mut shares: Vec<(&Grant, RetryShare)> = grants.iter().map(|one| (one, self.share(one))).collect();
         let mut taken = Taken::default();
         let oldest = shares.iter().flat_map(|(grant, share)| grant.lanes(&grant.topics, share.contended, 0));
         taken.take(store, oldest.collect(), terms).await?;
-        if !taken.pasts.is_empty() {
-            self.is_crowded = 2 * taken.pasts.iter().filter(|past| past.is_retry).count() > taken.pasts.len();
+        if !taken.claimed.claims.is_empty() {
+            let retries = taken.claimed.claims.iter().filter(|(_, previous)| previous.past.is_retry).count();
+            self.is_crowded = 2 * retries > taken.claimed.claims.len();
+            self.is_healthy = retries == 0;
         }
 
         shares.retain(|(grant, share)| share.contended < grant.slots);
@@ -105,24 +75,27 @@ impl Claimer {
             taken.lanes(grant, share.spare.saturating_sub(before), grant.topics.iter())
         });
         taken.take(store, spare.collect(), terms).await?;
-        Ok((taken.claimed, taken.pasts))
+        Ok(taken.claimed)
     }
 
-    fn share(&mut self, grant: &Grant, retries: &RetryCounts) -> RetryShare {
-        // A plugin that prefetches soon gets through a few retries, and its workers limit those that hang.
-        if grant.slots > grant.idle && !self.is_crowded {
+    fn share(&mut self, grant: &Grant) -> RetryShare {
+        // One statement is enough if retries are unlikely, or a plugin soon gets through them. Should they hang, its account
+        // keeps a quarter of the slots from them.
+        let expects_none =
+            self.is_healthy && grant.retries == 0 && grant.messages + grant.slots >= 4 && !grant.has_batches;
+        if expects_none || (grant.slots > grant.idle && !self.is_crowded) {
             return RetryShare { contended: grant.slots, spare: grant.slots };
         }
         let round = self.rounds.entry(grant.plugin.clone()).or_default();
         *round = round.wrapping_add(1);
-        RetryShare::of(grant.held, retries.of(&grant.plugin), grant.slots, *round)
+        RetryShare::of(grant.messages, grant.retries, grant.slots, if grant.favors_retries { *round } else { 0 })
     }
 
     /// Claims first attempts until the slots are full or all topics are searched. It starts with the topics that became
     /// due last, since retries keep theirs due for long.
     async fn search(
         &mut self,
-        store: &dyn OutboxRetries,
+        store: &dyn DeliveryStore,
         grants: &[&Grant],
         taken: &mut Taken,
         terms: ClaimTerms,
@@ -159,18 +132,18 @@ impl Taken {
         grant.lanes(&topics, slots, taken)
     }
 
-    async fn take(&mut self, store: &dyn OutboxRetries, lanes: Vec<Lane>, terms: ClaimTerms) -> Result<(), StoreError> {
+    async fn take(&mut self, store: &dyn DeliveryStore, lanes: Vec<Lane>, terms: ClaimTerms) -> Result<(), StoreError> {
         if lanes.is_empty() {
             return Ok(());
         }
-        let (Claimed { mut claims, more }, mut pasts) = match store.claim_with(&lanes, terms).await {
+        let Claimed { mut claims, more } = match store.claim(&lanes, terms).await {
             Ok(claimed) => claimed,
-            Err(error) if self.pasts.is_empty() => return Err(error),
+            Err(error) if self.claimed.claims.is_empty() => return Err(error),
             // The messages that are leased already must not be dropped.
             Err(_) => Default::default(),
         };
         for Lane { topic, slots, .. } in lanes {
-            let found = claims.iter().filter(|claim| claim.message.topic == topic).count();
+            let found = claims.iter().filter(|(claim, _)| claim.message.topic == topic).count();
             if found < slots as usize && terms.pick != Pick::FirstAttempts {
                 self.drained.insert(topic.clone());
             }
@@ -178,7 +151,6 @@ impl Taken {
         }
         self.claimed.claims.append(&mut claims);
         self.claimed.more |= more;
-        self.pasts.append(&mut pasts);
         Ok(())
     }
 }

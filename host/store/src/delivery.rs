@@ -1,57 +1,59 @@
 //! The interface through which a relay claims and settles messages.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, MessageId, Settlement};
+use outboxd_core::failure::{Carryover, Position, Previous, Sleeper, Wait};
+use outboxd_core::{Checkpoint, Claim, Draft, Held, Lane, LeaseStatus, MessageId, Settlement};
 
-use crate::StoreError;
-
-/// The topics that are due, and the time until the next one is.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Due {
-    /// The due topics, most overdue first. A key with a free slot also makes its topic due.
-    pub topics: Vec<DueTopic>,
-    /// The time until another topic is due, because of a retry, a delayed message, a lease expiry or the end of a
-    /// pause.
-    pub next: Option<Duration>,
-}
-
-/// Collects topics with the milliseconds for which each has been due. A negative number is the time until it will be.
-impl FromIterator<(i64, String)> for Due {
-    fn from_iter<I: IntoIterator<Item = (i64, String)>>(topics: I) -> Self {
-        let mut due = Due::default();
-        for (due_ms, topic) in topics {
-            let time = Duration::from_millis(due_ms.unsigned_abs());
-            match due_ms {
-                0.. => due.topics.push(DueTopic { topic, oldest_due: time }),
-                _ => due.next = Some(due.next.map_or(time, |next| next.min(time))),
-            }
-        }
-        due
-    }
-}
+use crate::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 
 /// The result of a claim.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claimed {
-    pub claims: Vec<Claim>,
+    pub claims: Vec<(Claim, Previous)>,
     /// Messages without a slot were in the way and are now held, so another claim may find more behind them.
     pub more: bool,
 }
 
-/// A topic that has something due.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DueTopic {
-    pub topic: String,
-    /// The time that its oldest due message has been waiting, on the database's clock.
-    pub oldest_due: Duration,
+/// What is written together with a result.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Note {
+    /// Why a retried or released message waits.
+    pub wait: Option<Wait>,
+    pub carryover: Carryover,
+    /// The events to publish for a dead letter.
+    pub events: Vec<Draft>,
+    /// The last lines that the handler of a failed attempt has logged.
+    pub log: Option<String>,
+}
+
+/// The notes of those results that have one.
+pub type Notes = BTreeMap<MessageId, Note>;
+
+/// Which of a topic's waiting messages are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Waiting {
+    /// All that were retried or released.
+    Failed,
+    /// Those that wait for a paced destination.
+    HeldBack,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WaitingPage {
+    pub messages: Vec<Sleeper>,
+    /// Where the next page starts, unless this is the last. A page reads a bounded number of rows, and so may be empty.
+    pub next: Option<Position>,
 }
 
 /// The operations that a relay performs on the outbox. No method leaves a transaction open. Only
-/// [`OutboxStore::wait_for_work`] is safe to cancel.
+/// [`DeliveryStore::wait_for_work`] is safe to cancel.
+///
+/// No method has a default, or a wrapper could turn a feature off by leaving it out.
 #[async_trait]
-pub trait OutboxStore: Send + Sync {
+pub trait DeliveryStore: Send + Sync {
     /// Finds the topics that are due and not paused, and the time until the next one is. Costs one index probe per
     /// topic, not per row.
     async fn due_topics(&self) -> Result<Due, StoreError>;
@@ -62,7 +64,7 @@ pub trait OutboxStore: Send + Sync {
     ///
     /// The claim counts an attempt, and a lease expiry if the message was still `processing`. The lease lasts for
     /// `lease` on the database's clock.
-    async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError>;
+    async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError>;
 
     /// Extends leases to `lease` from now. Returns the statuses in the order of `held`, which must not repeat a
     /// message. `Lost` means that another relay may hold the message, so stop the call and don't settle.
@@ -74,11 +76,12 @@ pub trait OutboxStore: Send + Sync {
     ///
     /// The same transaction publishes the follow-ups of delivered messages in order, and deletes their checkpoints. A
     /// permanent error of the follow-ups is `Refused`.
-    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError>;
+    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError>;
 
     /// Makes messages due again after their delay, without counting the attempt or resetting lease expiries. Returns
     /// the statuses in the order of `released`, which must not repeat a message and may only contain `Released`.
-    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError>;
+    /// In a topic that is limited by key, one that failed and has a [`Wait`] frees its slot.
+    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError>;
 
     /// Writes a message's checkpoint if its lease is still held, as durably as a settle.
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError>;
@@ -89,22 +92,24 @@ pub trait OutboxStore: Send + Sync {
     /// Returns the `grant` statement that this role needs to publish follow-ups, or `None` if it has the privilege.
     async fn missing_insert(&self) -> Result<Option<String>, StoreError>;
 
-    /// Returns those of the messages that a producer has cancelled or replaced since they were claimed. A wrapper must
-    /// forward this.
-    async fn cancelled(&self, _ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
-        Ok(Vec::new())
-    }
+    /// Returns those of the messages that a producer has cancelled or replaced since they were claimed.
+    async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError>;
 
-    /// The outbox's customer endpoints. Every database has them, and a wrapper must forward this.
-    fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints> {
-        None
-    }
+    /// The outbox's customer endpoints. Every database has them.
+    fn endpoints(&self) -> Option<&dyn crate::OutboxEndpoints>;
 
-    /// What the failure policy needs. Every database has it. If a wrapper doesn't offer it, retries follow their plain
-    /// backoff and compete with first attempts.
-    fn retries(&self) -> Option<&dyn crate::OutboxRetries> {
-        None
-    }
+    /// Lists the topics that are not paused and have a live message, each with the milliseconds for which it has been
+    /// due. A negative number is the time until it will be.
+    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError>;
+
+    /// Reads a page of a topic's pending messages that are not due yet, soonest first.
+    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError>;
+
+    /// Makes messages of a topic due now, unless they have moved or are locked. Returns how many it did.
+    async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError>;
+
+    /// Returns whether waiting messages can be woken, as in every database. If not, none is delayed beyond its backoff.
+    fn can_wake(&self) -> bool;
 
     /// Waits until something may be due, or for `at_most`. Spurious wakeups are harmless. A wait under 25 ms is not
     /// announced to producers, so they don't send notifications for it.
@@ -114,15 +119,6 @@ pub trait OutboxStore: Send + Sync {
     async fn wait_for_work(&self, at_most: Duration) -> Wake;
 
     /// Returns whether the store polls by itself, so that a relay with nothing due need not. If so,
-    /// [`OutboxStore::wait_for_work`] returns soon after a message is due, a cancellation is recorded, or that poll fails.
-    fn watches(&self) -> bool {
-        false
-    }
-}
-
-/// The event that ended a wait.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wake {
-    Notify,
-    Poll,
+    /// [`DeliveryStore::wait_for_work`] returns soon after a message is due, a cancellation is recorded, or that poll fails.
+    fn watches(&self) -> bool;
 }

@@ -3,9 +3,7 @@
 //! Claims and settles then handle hundreds of messages, and calls continue during a claim. A prefetched message is
 //! released without using an attempt if it waits more than a second for a slot, or the relay stops.
 
-use std::time::Duration;
-
-use tokio::time::Instant;
+use std::time::{Duration, Instant};
 
 /// How much work a plugin may prefetch. This is enough to hide a claim's latency, and small enough that a shutdown, a
 /// crash or a hang affects few messages.
@@ -26,16 +24,18 @@ const FAST_START_CALLS: usize = 4;
 const CLAIM_MIN: usize = 512;
 
 /// Counts the calls that a plugin finished since its throughput was last measured.
-pub struct Pace {
+pub struct Prefetch {
     since: Instant,
     ended: usize,
     message_bytes_max: usize,
     ahead: usize,
+    /// The measurement before `ahead`.
+    previous: usize,
 }
 
-impl Pace {
+impl Prefetch {
     pub fn new(now: Instant) -> Self {
-        Pace { since: now, ended: 0, message_bytes_max: 1, ahead: 0 }
+        Prefetch { since: now, ended: 0, message_bytes_max: 1, ahead: 0, previous: 0 }
     }
 
     pub fn claimed(&mut self, message_bytes: usize) {
@@ -47,6 +47,12 @@ impl Pace {
         self.ended += 1;
     }
 
+    /// Returns how many calls it lately finished within [`AHEAD`], if that is more than chance. It hides a claim's latency
+    /// when a shared limit keeps the plugin from filling its own slots.
+    pub fn finished_per_claim(&self) -> usize {
+        self.ahead.min(self.previous)
+    }
+
     /// Returns how many messages may queue for `concurrency` workers. It is zero unless a worker finishes more than one
     /// call per [`AHEAD`], so slow calls that end together don't look fast.
     pub fn ahead(&mut self, concurrency: usize, now: Instant) -> usize {
@@ -54,6 +60,7 @@ impl Pace {
         let is_fast_start = self.ahead == 0 && self.ended >= FAST_START_CALLS * concurrency && !elapsed.is_zero();
         if elapsed >= AHEAD || is_fast_start {
             let ended = self.ended as f64 * (AHEAD.as_secs_f64() / elapsed.as_secs_f64());
+            self.previous = self.ahead;
             self.ahead = (ended as usize).min(AHEAD_MAX).min(AHEAD_BYTES_MAX / self.message_bytes_max);
             // The largest size decays with a half-life of about seven seconds, since another large payload may follow.
             let remembered = self.message_bytes_max - self.message_bytes_max.div_ceil(200);
@@ -77,10 +84,10 @@ mod tests {
     /// How many messages a new plugin with eight calls may have ahead when it has ended this many in this time.
     fn ahead(ended: usize, elapsed: Duration, message_bytes: usize) -> usize {
         let began = Instant::now();
-        let mut pace = Pace::new(began);
-        pace.claimed(message_bytes);
-        (0..ended).for_each(|_| pace.call_ended());
-        pace.ahead(8, began + elapsed)
+        let mut prefetch = Prefetch::new(began);
+        prefetch.claimed(message_bytes);
+        (0..ended).for_each(|_| prefetch.call_ended());
+        prefetch.ahead(8, began + elapsed)
     }
 
     #[test]
@@ -103,25 +110,25 @@ mod tests {
     #[test]
     fn a_plugin_that_begins_to_hang_has_nothing_ahead() {
         let began = Instant::now();
-        let mut pace = Pace::new(began);
-        (0..100).for_each(|_| pace.call_ended());
+        let mut prefetch = Prefetch::new(began);
+        (0..100).for_each(|_| prefetch.call_ended());
 
-        assert_eq!(pace.ahead(8, began + AHEAD), 100);
-        assert_eq!(pace.ahead(8, began + AHEAD * 2), 0);
+        assert_eq!(prefetch.ahead(8, began + AHEAD), 100);
+        assert_eq!(prefetch.ahead(8, began + AHEAD * 2), 0);
     }
 
     #[test]
     fn a_large_payload_is_remembered_for_seconds() {
         let mut now = Instant::now();
-        let mut pace = Pace::new(now);
-        pace.claimed(MIB / 2);
+        let mut prefetch = Prefetch::new(now);
+        prefetch.claimed(MIB / 2);
         let mut ahead_after = |seconds: u32| {
             for _ in 0..seconds * 20 {
                 now += AHEAD;
-                (0..1000).for_each(|_| pace.call_ended());
-                pace.ahead(8, now);
+                (0..1000).for_each(|_| prefetch.call_ended());
+                prefetch.ahead(8, now);
             }
-            pace.ahead(8, now)
+            prefetch.ahead(8, now)
         };
 
         assert!(ahead_after(1) < 20);

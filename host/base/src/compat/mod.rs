@@ -1,18 +1,20 @@
-//! The interface between the relay and its plugins. Tests implement it with fakes.
+//! The released interface between a relay and its handlers, for programs that embed outboxd.
+
+mod adapters;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::concurrency::Restraint;
 use outboxd_core::failure::{CallDetails, Past};
-use outboxd_core::{
-    Admission, BatchLimits, Checkpoint, Claim, Clues, FollowUp, MessageId, Order, Outcome, Rate, RetryPolicy, Target,
-};
+use outboxd_core::{Admission, BatchLimits, Claim, Order, Rate, RetryPolicy};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
+#[doc(hidden)]
+pub use self::adapters::adapt;
 use crate::endpoints::{Endpoints, Recipient};
+pub use crate::plugins::types::{CheckpointError, Checkpoints, Handled, PluginConcurrency, Scaling};
 use crate::schedule::Schedule;
 
 /// Delivers messages. Every failure is returned as an outcome, not as an error.
@@ -50,71 +52,6 @@ pub struct CallControl {
     pub recipient: Option<Arc<Recipient>>,
     /// A batch may wait for more messages until this is cancelled. `None` if the relay won't send enough to fill one.
     pub batch_wait: Option<CancellationToken>,
-}
-
-/// Reads and writes one message's checkpoint, fenced by its lease. The futures are safe to cancel.
-#[async_trait]
-pub trait Checkpoints: Send + Sync {
-    async fn read(&self) -> Result<Option<Checkpoint>, CheckpointError>;
-
-    /// Returns when the checkpoint is durable.
-    async fn write(&self, checkpoint: Checkpoint) -> Result<(), CheckpointError>;
-
-    /// Returns those of the outbox's messages in flight that a producer has cancelled, or none after an error. It is here
-    /// because [`CallControl`] is released and cannot grow.
-    async fn cancelled(&self, _ids: Vec<MessageId>) -> Vec<MessageId> {
-        Vec::new()
-    }
-}
-
-/// Why a checkpoint could not be read or written. The call must not continue.
-#[derive(Debug)]
-pub enum CheckpointError {
-    LeaseLost,
-    /// Another attempt may succeed.
-    Unavailable(String),
-    /// An operator has to fix the table.
-    Refused(String),
-}
-
-/// The outcome of an attempt, and the details for its record.
-#[derive(Clone, Debug)]
-pub struct Handled {
-    pub outcome: Outcome,
-    /// The digest of the version that ran.
-    pub digest: Option<Arc<str>>,
-    pub http_status: Option<u16>,
-    pub response_excerpt: Option<String>,
-    /// Further details, if the attempt has failed.
-    pub clues: Option<Box<Clues>>,
-    /// How long the plugin asked to pause the message's key.
-    pub pause_key: Option<Duration>,
-    /// How the target behaved, as the host saw it.
-    pub target: Target,
-    /// The longest `Retry-After` of any failed response.
-    pub retry_after: Option<Duration>,
-    /// The messages to publish if the outcome is a success.
-    pub follow_ups: Vec<FollowUp>,
-    /// Whether the call read or saved a checkpoint.
-    pub has_checkpoint: bool,
-}
-
-impl Handled {
-    /// Wraps an outcome that has no further details.
-    pub fn new(outcome: Outcome) -> Self {
-        Handled {
-            outcome,
-            digest: None,
-            http_status: None,
-            response_excerpt: None,
-            clues: None,
-            pause_key: None,
-            target: Target::Unseen,
-            retry_after: None,
-            follow_ups: Vec::new(),
-            has_checkpoint: false,
-        }
-    }
 }
 
 /// Routes topics to handlers. A reload changes the routes, but an attempt in flight keeps its handler.
@@ -159,23 +96,12 @@ pub trait Handlers: Send + Sync {
     fn concurrency(&self) -> Vec<PluginConcurrency> {
         Vec::new()
     }
-}
 
-/// What limits the growth of a plugin's concurrency.
-#[derive(Clone, Copy, Debug)]
-pub struct Scaling {
-    pub deadline: Duration,
-    /// The size of its recent instances.
-    pub instance_bytes: u64,
-}
-
-/// How many calls a plugin may run now, and why not more.
-#[derive(Clone, Debug)]
-pub struct PluginConcurrency {
-    pub plugin: Arc<str>,
-    pub limit: usize,
-    pub is_automatic: bool,
-    pub restraint: Restraint,
+    /// Returns the plugins themselves, if they are ours.
+    #[doc(hidden)]
+    fn as_plugins(self: Arc<Self>) -> Option<Arc<dyn crate::plugins::Plugins>> {
+        None
+    }
 }
 
 /// The handler of a topic, and the limits that apply to it.

@@ -1,14 +1,11 @@
-//! Decides how many calls a plugin runs at once with `relay.concurrency = "auto"`.
+//! The released controller, for programs that use it. A relay uses [`super::AutomaticSlots`] and pacing instead.
 //!
 //! The *level* doubles while its slots are in use and successful calls don't slow down. A *brake* below it follows the
-//! target's refusals. Other failures never count, or bad payloads would throttle every message.
+//! target's refusals.
 
 use std::time::{Duration, Instant};
 
-/// The lowest level, at which a plugin starts.
-pub const CONCURRENCY_START: usize = 16;
-/// The highest level.
-pub const CONCURRENCY_MAX: usize = 512;
+use super::{CONCURRENCY_MAX, CONCURRENCY_START, CallEnd, Headroom, Restraint};
 
 /// The level is reconsidered after this many calls and this long, or two calls' time if that is more.
 const WINDOW: (u32, Duration) = (64, Duration::from_millis(250));
@@ -24,60 +21,6 @@ const SLOW_FAILURE: Duration = Duration::from_secs(2);
 const OUTDATED: Duration = Duration::from_secs(10);
 /// Retries say more about their messages than about the load, unless this many have started without a first attempt between them.
 const ONLY_RETRIES: u32 = 4;
-
-/// How a call ended, as far as that says anything about the load.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CallEnd {
-    Success,
-    /// The target responded 429 or 503.
-    Refused,
-    TimedOut,
-    Other,
-}
-
-/// What keeps a plugin from running more calls.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Restraint {
-    /// It has no use for more.
-    Demand,
-    Latency,
-    Refusals,
-    /// Calls time out or all fail, or a message may have crashed a relay.
-    Failures,
-    Memory,
-    /// [`CONCURRENCY_MAX`], or the relay's total.
-    Maximum,
-    /// A fixed limit of the plugin.
-    PluginSetting,
-    /// The fixed total of the relay.
-    RelaySetting,
-}
-
-impl Restraint {
-    /// Returns the name that is used in metrics.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Restraint::Demand => "demand",
-            Restraint::Latency => "latency",
-            Restraint::Refusals => "refusals",
-            Restraint::Failures => "failures",
-            Restraint::Memory => "memory",
-            Restraint::Maximum => "maximum",
-            Restraint::PluginSetting => "plugin-setting",
-            Restraint::RelaySetting => "relay-setting",
-        }
-    }
-}
-
-/// What bounds the next level.
-#[derive(Clone, Copy, Debug)]
-pub struct Headroom {
-    /// The slots that the other plugins leave.
-    pub slots: usize,
-    /// The instances that fit into the memory that they leave.
-    pub instances: usize,
-    pub deadline: Duration,
-}
 
 /// A call in flight.
 #[derive(Clone, Copy, Debug)]

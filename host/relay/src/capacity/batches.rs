@@ -22,8 +22,8 @@ impl BatchSize {
         BatchSize { limits, message_bytes: before.map_or(message_bytes, average) }
     }
 
-    pub fn load(self, concurrency: usize, held: usize) -> BatchLoad {
-        BatchLoad { concurrency, per_call: self.limits.fitting(self.message_bytes), held }
+    pub fn load(self, concurrency: usize, messages: usize) -> BatchLoad {
+        BatchLoad { concurrency, per_call: self.limits.fitting(self.message_bytes), messages }
     }
 }
 
@@ -34,20 +34,20 @@ pub struct BatchLoad {
     pub concurrency: usize,
     pub per_call: usize,
     /// The messages that are being collected, delivered or claimed.
-    pub held: usize,
+    pub messages: usize,
 }
 
 impl BatchLoad {
     /// Returns how many of the relay's slots the plugin uses.
     pub fn calls(self) -> usize {
-        self.held.div_ceil(self.per_call).min(self.concurrency)
+        self.messages.div_ceil(self.per_call).min(self.concurrency)
     }
 
     /// Returns how many messages it can take if it gets `more_calls` slots. While other batches keep it busy, less than
     /// half a batch is not worth a claim.
     pub fn room(self, more_calls: usize) -> usize {
         let calls = self.calls().saturating_add(more_calls).min(self.concurrency);
-        let room = (calls * self.per_call).saturating_sub(self.held);
+        let room = (calls * self.per_call).saturating_sub(self.messages);
         if calls > 1 && room < self.per_call / 2 { 0 } else { room }
     }
 }
@@ -60,9 +60,9 @@ mod tests {
 
     #[test]
     fn a_slot_stands_for_a_batch_and_its_free_part_needs_no_other() {
-        let load = |held| BatchLoad { concurrency: 4, per_call: 500, held };
+        let load = |messages| BatchLoad { concurrency: 4, per_call: 500, messages };
 
-        assert_eq!([0, 1, 500, 501, 9000].map(|held| load(held).calls()), [0, 1, 1, 2, 4]);
+        assert_eq!([0, 1, 500, 501, 9000].map(|messages| load(messages).calls()), [0, 1, 1, 2, 4]);
         assert_eq!([load(0).room(0), load(0).room(64), load(499).room(0), load(1900).room(64)], [0, 2000, 1, 0]);
     }
 

@@ -1,0 +1,220 @@
+//! The interface between the relay and its plugins. No method has a default, or a wrapper could turn a feature off by leaving
+//! it out.
+
+pub mod pacing;
+pub(crate) mod types;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use outboxd_core::failure::{Contacts, Previous};
+use outboxd_core::{Admission, BatchLimits, Claim, Order, Outcome, Rate, RetryPolicy, Routing};
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+
+use self::pacing::{CallPacing, Paced};
+pub use self::types::{CheckpointError, Checkpoints, Handled, PluginConcurrency, Scaling};
+use crate::endpoints::{Endpoints, Recipient};
+use crate::schedule::Schedule;
+
+/// Delivers messages. Every failure is returned as an outcome, not as an error.
+#[async_trait]
+pub trait Handler: Send + Sync {
+    /// Makes one attempt, and enforces its own deadline. If `call.stop` is cancelled, it returns promptly with the host
+    /// fault `interrupted`.
+    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult;
+
+    /// Returns the runtime that its calls run on, if that is not the relay's. Running the whole attempt there saves two
+    /// thread switches.
+    fn threads(&self) -> Option<Handle>;
+}
+
+/// What the relay provides to one call.
+#[derive(Clone, Default)]
+pub struct CallControl {
+    /// Cancelled when the lease is lost or the relay shuts down.
+    pub stop: CancellationToken,
+    /// `None` if there is no outbox. The call then starts without a checkpoint, and those it saves are not stored.
+    pub checkpoints: Option<Arc<dyn Checkpoints>>,
+    /// The name of the message's outbox. `None` if the relay has a single database.
+    pub outbox: Option<Arc<str>>,
+    /// The customer endpoints of the message's outbox.
+    pub endpoints: Option<Arc<dyn Endpoints>>,
+    /// The endpoint of an endpoint copy, once the plugin host has loaded and checked it.
+    pub recipient: Option<Arc<Recipient>>,
+    /// A batch may wait for more messages until this is cancelled. `None` if the relay won't send enough to fill one.
+    pub batch_wait: Option<CancellationToken>,
+    /// Set if the plugin is paced. Each request must then take its turn here.
+    pub pacing: Option<Arc<CallPacing>>,
+    /// Set if the plugin has batches and a shared limit, which counts calls and not messages.
+    pub batch_gate: Option<Arc<dyn BatchGate>>,
+}
+
+/// Admits the calls of a plugin with batches to its shared limit.
+#[async_trait]
+pub trait BatchGate: Send + Sync {
+    /// Waits a few seconds for a permit, which is kept during the call. The error is the outcome of the batch's messages.
+    async fn enter(&self) -> Result<Box<dyn Send>, Outcome>;
+}
+
+/// All that the relay learns from an attempt.
+#[derive(Clone, Debug)]
+pub struct CallResult {
+    pub handled: Handled,
+    pub contacts: Contacts,
+    /// The handler's last log lines, redacted. A call that succeeded has at most a warning.
+    pub log: Option<String>,
+    /// Whether the call may have changed something outside the relay.
+    pub had_effects: bool,
+    pub paced: Paced,
+    /// The most messages in the message's next batch, if it has to be smaller.
+    pub batch_max: Option<usize>,
+}
+
+impl From<Handled> for CallResult {
+    fn from(handled: Handled) -> CallResult {
+        CallResult {
+            handled,
+            contacts: Contacts::default(),
+            log: None,
+            had_effects: true,
+            paced: Paced::No,
+            batch_max: None,
+        }
+    }
+}
+
+/// Routes topics to handlers. A reload changes the routes, but an attempt in flight keeps its handler.
+pub trait Plugins: Send + Sync {
+    /// Returns the route of `topic`, or `None` if no plugin handles it. Its messages then wait.
+    fn route(&self, topic: &str) -> Option<Route>;
+
+    /// Returns how many plugins share the relay's concurrency.
+    fn count(&self) -> usize;
+
+    /// Returns the digest of the version that handles `topic`. Messages that failed on another one are retried early.
+    fn digest(&self, topic: &str) -> Option<Arc<str>>;
+
+    /// Returns the topics that get an event when a message of `topic` is dead-lettered.
+    fn dead_letter_topics(&self, topic: &str) -> Vec<String>;
+
+    /// Returns the schedules of the running plugins.
+    fn schedules(&self) -> Vec<Schedule>;
+
+    /// Returns which messages each running plugin gets.
+    fn routing(&self) -> Vec<Routing>;
+
+    /// Returns whether plugins are still being loaded for the first time.
+    fn is_loading(&self) -> bool;
+
+    /// Returns what limits the growth of a plugin's concurrency, unless that is fixed.
+    fn scaling(&self, plugin: &str) -> Option<Scaling>;
+
+    /// Returns what limits each plugin that has had messages. Only a relay knows that.
+    fn statuses(&self) -> Vec<PluginStatus>;
+}
+
+/// Wraps other plugins, and is [`Plugins`] itself.
+pub trait Layer: Send + Sync {
+    fn inner(&self) -> &dyn Plugins;
+
+    fn wrap_route(&self, route: Route) -> Route;
+
+    fn wrap_statuses(&self) -> Vec<PluginStatus>;
+}
+
+impl<L: Layer> Plugins for L {
+    fn route(&self, topic: &str) -> Option<Route> {
+        Some(self.wrap_route(self.inner().route(topic)?))
+    }
+
+    fn statuses(&self) -> Vec<PluginStatus> {
+        self.wrap_statuses()
+    }
+
+    fn count(&self) -> usize {
+        self.inner().count()
+    }
+
+    fn scaling(&self, plugin: &str) -> Option<Scaling> {
+        self.inner().scaling(plugin)
+    }
+
+    fn digest(&self, topic: &str) -> Option<Arc<str>> {
+        self.inner().digest(topic)
+    }
+
+    fn dead_letter_topics(&self, topic: &str) -> Vec<String> {
+        self.inner().dead_letter_topics(topic)
+    }
+
+    fn schedules(&self) -> Vec<Schedule> {
+        self.inner().schedules()
+    }
+
+    fn routing(&self) -> Vec<Routing> {
+        self.inner().routing()
+    }
+
+    fn is_loading(&self) -> bool {
+        self.inner().is_loading()
+    }
+}
+
+/// The handler of a topic, and the limits that apply to it.
+#[derive(Clone)]
+pub struct Route {
+    /// The plugin's name. All of its topics share its limits.
+    pub plugin: Arc<str>,
+    pub handler: Arc<dyn Handler>,
+    pub policy: Arc<RetryPolicy>,
+    pub limits: PluginLimits,
+    /// How messages with the same key are ordered or limited.
+    pub order: Order,
+    /// The per-key rate limit, as the minimum interval between calls across all relays. Zero means no limit.
+    pub spacing: Duration,
+    /// Whether its messages may be claimed now.
+    pub admission: Admission,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct PluginLimits {
+    /// The most concurrent calls, unless the relay chooses that.
+    pub concurrency: usize,
+    /// Set if the relay may choose the concurrency.
+    pub scaling: Option<Scaling>,
+    /// Set if the handler collects its attempts into batches. Each of its calls then serves many of them.
+    pub batch: Option<BatchLimits>,
+    /// The rate limit on each relay.
+    pub rate: Option<Rate>,
+    /// The name of its shared limit.
+    pub shared: Option<Arc<str>>,
+    /// Whether it is paced, if its manifest says.
+    pub pacing: Option<bool>,
+}
+
+/// What limits a plugin on this relay.
+#[derive(Clone, Debug, Default)]
+pub struct PluginStatus {
+    pub plugin: Arc<str>,
+    /// `None` if it has batches.
+    pub concurrency: Option<PluginConcurrency>,
+    /// The account that keeps its due messages waiting, if one does.
+    pub waits_for: Option<Account>,
+    /// How many of its destinations have refused a request lately.
+    pub paced_destinations: usize,
+}
+
+/// A limit that can keep a message from starting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Account {
+    /// The relay's slots.
+    Relay,
+    /// The plugin's slots, or an outbox's or the retries' part of them.
+    Plugin,
+    /// The plugin's rate limit.
+    Rate,
+    /// `problem` says why nothing at all can start.
+    Shared { name: Arc<str>, problem: Option<Arc<str>> },
+}

@@ -1,0 +1,98 @@
+//! Concludes the attempts that don't follow the plain schedule: those that were held back or throttled, and the head of an
+//! ordered key whose target is down.
+
+use std::time::Duration;
+
+use super::conclude::{Conclusion, Ended, milliseconds};
+use super::{Dependency, Wait};
+use crate::{Attempt, Blame, Jitter, Order, Outcome, Reason, Rest, RetryPolicy, Target, Transition};
+
+/// The most throttled calls of a message that use no attempt.
+const THROTTLED_REPEATS_MAX: u8 = 10;
+
+/// The longest that a message is held back at once.
+pub const HOLD_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// The error in the history of a message that is held back.
+pub const HELD_BACK: &str = "held back until its turn, because its destination is refusing requests";
+
+/// The shortest interval between the probes of an ordered key.
+const PROBE_EVERY: Duration = Duration::from_secs(15);
+
+#[doc(hidden)]
+impl Ended<'_> {
+    /// Releases a message until its turn at the pace `cause`, which is expected `within` this time.
+    pub fn conclude_held_back(&self, cause: Dependency, within: Duration) -> Conclusion {
+        let after = self.before_expiry(within.min(HOLD_MAX)).max(Duration::from_secs(1));
+        let wait = Wait {
+            cause,
+            delay_ms: milliseconds(after),
+            // Only its pace wakes it, not a recovery.
+            earliest_ms: milliseconds(after),
+            plain_ms: milliseconds(self.past.lead()),
+            failing_ms: milliseconds(self.past.failing_for()),
+            releases: self.past.releases(),
+            is_slowed: false,
+        };
+        let transition = Transition::Released { after, reason: Reason::Overload, error: HELD_BACK.into() };
+        Conclusion { transition, rest: Rest::default(), wait: Some(wait) }
+    }
+
+    /// Repeats a throttled call like a retry, but without using an attempt. Returns `None` if the message has had too many
+    /// `repeats`, or the plugin has finished it.
+    pub fn conclude_throttled(&self, repeats: u8, draw: impl FnMut() -> Jitter) -> Option<Conclusion> {
+        let is_retry = matches!(self.outcome, Outcome::Retry { .. } | Outcome::Fault { blame: Blame::Message, .. });
+        if !is_retry || repeats >= THROTTLED_REPEATS_MAX {
+            return None;
+        }
+        let policy = RetryPolicy { max_attempts: u32::MAX, ..self.policy.clone() };
+        let attempt = Attempt(self.attempt.0.saturating_add(repeats.into()));
+        let mut conclusion = Ended { policy: &policy, attempt, ..*self }.conclude(None, draw);
+        if let Transition::Pending { after, reason, error } = conclusion.transition {
+            conclusion.transition = Transition::Released { after, reason, error };
+        }
+        Some(conclusion)
+    }
+
+    /// Brings the retry of an ordered key's head forward while its target is down. The key's other messages are held, so
+    /// nothing else would notice that the target is back.
+    ///
+    /// A probe that sent nothing uses no attempt. One that did borrows its attempt, so those come more rarely, and the last
+    /// attempts make up for the time.
+    pub fn probe_sooner(&self, mut conclusion: Conclusion, had_effects: bool) -> Conclusion {
+        let is_head = matches!(self.claim.order, Order::ByKey { .. }) && self.claim.message.key.is_some();
+        let (Transition::Pending { after, reason, error }, Some(wait)) =
+            (&mut conclusion.transition, &mut conclusion.wait)
+        else {
+            return conclusion;
+        };
+        if !is_head
+            || wait.is_slowed
+            || self.target != Target::Failed
+            || self.past.expires_in.is_some_and(|left| left < *after)
+        {
+            return conclusion;
+        }
+        let requested = self.requested(&conclusion.rest);
+        let shortest = PROBE_EVERY.max(self.policy.backoff.base).max(requested).max(conclusion.rest.time);
+        let interval = shortest.max(self.past.failing_for() / if had_effects { 2 } else { 60 });
+        let lead = self.lead();
+        let attempts_left = self.policy.max_attempts.saturating_sub(self.attempt.0);
+        let is_free = !had_effects && !lead.is_zero();
+        if is_free {
+            *after = interval.min(lead).max(requested);
+            wait.plain_ms = milliseconds(lead.saturating_sub(self.took));
+        } else if attempts_left > 1 {
+            *after = interval.min(*after + self.before_expiry(lead / attempts_left));
+        } else {
+            return conclusion;
+        }
+        wait.delay_ms = milliseconds(*after);
+        wait.earliest_ms = milliseconds(requested.min(*after));
+        if is_free {
+            conclusion.transition =
+                Transition::Released { after: *after, reason: *reason, error: std::mem::take(error) };
+        }
+        conclusion
+    }
+}

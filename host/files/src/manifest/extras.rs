@@ -1,0 +1,42 @@
+//! The keys of a manifest that the released [`super::Manifest`] has no field for. New keys go here.
+
+use outboxd_base::toml_reader::Reader;
+use outboxd_egress::EndpointOptions;
+
+use super::{dead_letter, endpoint_options};
+
+#[derive(Clone, Default)]
+pub struct ManifestExtras {
+    /// `retry.dead_letter_topic`.
+    pub dead_letter_topic: Option<String>,
+    pub endpoint_options: EndpointOptions,
+    /// `grants.read_secrets`: the secrets whose values the plugin may read.
+    pub read_secrets: Vec<String>,
+    /// `limits.pacing`. By default, it is on with automatic concurrency.
+    pub pacing: Option<bool>,
+    /// `limits.shared`: the name of a limit in outboxd.toml.
+    pub shared_limit: Option<std::sync::Arc<str>>,
+}
+
+impl ManifestExtras {
+    /// Reads a manifest that has been parsed without an error.
+    pub fn of(manifest: &str) -> ManifestExtras {
+        Reader::parse("", manifest).map(|reader| ManifestExtras::read(&reader)).unwrap_or_default()
+    }
+
+    pub(super) fn read(reader: &Reader) -> ManifestExtras {
+        let limits = reader.section("limits");
+        ManifestExtras {
+            dead_letter_topic: dead_letter::read(reader),
+            endpoint_options: endpoint_options::read(reader),
+            read_secrets: reader.section("grants").strings("read_secrets").unwrap_or_default(),
+            pacing: limits.bool("pacing"),
+            shared_limit: limits.string("shared").map(Into::into),
+        }
+    }
+}
+
+/// Returns the key of a manifest and its text that requires the insert privilege, if there is one.
+pub fn inserting_key(manifest: &super::Manifest, text: &str) -> Option<&'static str> {
+    manifest.inserts_by().or(ManifestExtras::of(text).dead_letter_topic.map(|_| "[retry] dead_letter_topic"))
+}

@@ -1,0 +1,254 @@
+//! Starts and finishes calls.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use outboxd_base::plugins::PluginLimits;
+use outboxd_core::concurrency::{CONCURRENCY_START, CallEnd, Headroom, Restraint};
+use outboxd_core::failure::Dependency;
+
+use super::held_back::{HELD_FOR_MAX, Overflow};
+use super::message::{OutboxId, Queued, Slot};
+use super::plugin::PluginAccount;
+use super::shared::{SharedAccount, SharedUsage};
+
+/// A queued message is released if it has not started within this time, so that another relay can take it.
+const QUEUED_FOR_MAX: Duration = Duration::from_secs(1);
+/// No plugin grows into this many of the relay's slots, which are for those that start to work.
+const UNGROWN_SLOTS: usize = 4 * CONCURRENCY_START;
+/// Shorter calls are limited by the CPU, not by their number.
+const WAITING_CALL: Duration = Duration::from_millis(20);
+
+/// `M` is a claimed message. The maps are sorted, so that a simulation can be replayed.
+pub struct Capacity<M> {
+    /// The most concurrent calls of all plugins.
+    pub(super) calls_max: usize,
+    /// The bytes that automatic concurrency may fill with instances. `None` if the concurrency is fixed.
+    memory_budget: Option<u64>,
+    /// How many plugins are loaded. Each that is idle has a slot set aside.
+    pub plugin_count: usize,
+    pub plugins: BTreeMap<Arc<str>, PluginAccount<M>>,
+    pub shared: BTreeMap<Arc<str>, SharedAccount>,
+    /// The outboxes that may be able to claim now. The caller wakes them.
+    pub to_wake: Vec<OutboxId>,
+    /// The messages that have to go back to the table. The caller releases them.
+    pub to_release: Vec<Released<M>>,
+}
+
+pub struct Start<M> {
+    pub message: M,
+    pub slot: Slot,
+    pub waited: Duration,
+}
+
+/// How a message left its slot.
+pub enum Finished<M> {
+    Called(CallEnd),
+    NotCalled,
+    /// Its call was ended, because it has to wait for this pace.
+    HeldBack(M, Dependency),
+}
+
+pub enum Released<M> {
+    /// It has waited too long for a slot.
+    Stale(M),
+    /// Its outbox is stopping.
+    Stopped(M),
+    HeldBack(Overflow<M>),
+}
+
+impl<M> Capacity<M> {
+    pub fn new(calls_max: usize, memory_budget: Option<u64>) -> Self {
+        Capacity {
+            calls_max,
+            memory_budget,
+            plugin_count: 0,
+            plugins: BTreeMap::new(),
+            shared: BTreeMap::new(),
+            to_wake: Vec::new(),
+            to_release: Vec::new(),
+        }
+    }
+
+    /// Returns a plugin's account, with the limits of its current version.
+    pub fn plugin(&mut self, name: &Arc<str>, limits: &PluginLimits, now: Instant) -> &mut PluginAccount<M> {
+        if let Some(shared) = &limits.shared {
+            self.shared.entry(shared.clone()).or_default();
+        }
+        let plugin = self.plugins.entry(name.clone()).or_insert_with(|| PluginAccount::new(now));
+        plugin.set_limits(PluginLimits { scaling: self.memory_budget.and(limits.scaling), ..limits.clone() }, now);
+        plugin
+    }
+
+    fn running_calls(&self) -> usize {
+        self.plugins.values().map(|plugin| plugin.calls_for(plugin.outboxes.total.running)).sum()
+    }
+
+    pub fn shared_usage(&self, name: &str) -> SharedUsage {
+        let mut usage = SharedUsage::default();
+        for plugin in self.plugins.values().filter(|plugin| plugin.limits.shared.as_deref() == Some(name)) {
+            let (running, all) = match plugin.batch_load() {
+                Some(load) => (plugin.batch_calls, load.calls()),
+                None => (plugin.outboxes.total.running, plugin.messages() + usize::from(!plugin.held_back.is_empty())),
+            };
+            usage.running += running;
+            usage.upcoming += all.saturating_sub(running);
+        }
+        usage
+    }
+
+    /// Returns when every account lets one of the plugin's messages start, unless that takes a finished call.
+    fn next_start_of(&self, plugin: &PluginAccount<M>, now: Instant) -> Option<Instant> {
+        let at = plugin.next_start(now)?;
+        let running = plugin.outboxes.total.running;
+        if plugin.calls_for(running + 1) > plugin.calls_for(running) && self.running_calls() >= self.calls_max {
+            return None;
+        }
+        match plugin.limits.shared.as_ref().filter(|_| plugin.limits.batch.is_none()) {
+            Some(name) => Some(at.max(self.shared.get(name)?.next_start(self.shared_usage(name).running, now)?)),
+            None => Some(at),
+        }
+    }
+
+    /// Starts a message, if one can start. The plugin that has waited longest goes first.
+    pub fn start(&mut self, now: Instant) -> Option<Start<M>> {
+        let ready =
+            self.plugins.iter().filter(|(_, plugin)| self.next_start_of(plugin, now).is_some_and(|at| at <= now));
+        let (name, plugin) = ready.min_by_key(|(_, plugin)| plugin.outboxes.oldest_queued_at())?;
+        let name = name.clone();
+        let shared = plugin.limits.shared.clone().filter(|_| plugin.limits.batch.is_none());
+        let shared_start = shared.and_then(|shared| {
+            let running = self.shared_usage(&shared).running;
+            self.shared.get_mut(&shared)?.start(running, now)
+        });
+        let (Queued { message, facts, since }, turn) = self.plugins.get_mut(&name)?.start(now)?;
+        Some(Start {
+            message,
+            slot: Slot { plugin: name, facts, started: now, turn, shared_start },
+            waited: now - since,
+        })
+    }
+
+    /// Starts a batch call within its plugin's shared limit, or returns when to try again, if that is known.
+    pub fn start_batch(&mut self, name: &str, now: Instant) -> Result<(), Option<Instant>> {
+        if let Some(shared) = self.plugins.get(name).and_then(|plugin| plugin.limits.shared.clone()) {
+            let running = self.shared_usage(&shared).running;
+            let account = self.shared.entry(shared).or_default();
+            let at = account.next_start(running, now);
+            at.filter(|at| *at <= now).ok_or(at)?;
+            account.start(running, now);
+        }
+        self.plugins.get_mut(name).ok_or(None)?.batch_calls += 1;
+        Ok(())
+    }
+
+    pub fn finish_batch(&mut self, name: &str, now: Instant) {
+        self.plugins.get_mut(name).into_iter().for_each(|plugin| plugin.batch_calls -= 1);
+        self.wake_waiting(None, now);
+    }
+
+    pub fn finish(&mut self, slot: &Slot, finished: Finished<M>, now: Instant) {
+        if let Finished::Called(end) = finished {
+            self.observe(slot, end, now);
+        }
+        let Some(plugin) = self.plugins.get_mut(&slot.plugin) else { return };
+        plugin.finish(slot, now);
+        if !matches!(finished, Finished::NotCalled) {
+            plugin.prefetch.call_ended();
+        }
+        if !matches!(finished, Finished::Called(_)) {
+            plugin.refund_rate();
+            let shared = plugin.limits.shared.as_ref().and_then(|name| self.shared.get_mut(name));
+            shared.zip(slot.shared_start.clone()).into_iter().for_each(|(shared, start)| shared.refund(start));
+        }
+        if let Finished::HeldBack(message, pace) = finished {
+            let overflow = plugin.held_back.push(pace, Queued { message, facts: slot.facts, since: now }, now);
+            self.to_release.extend(overflow.map(Released::HeldBack));
+        }
+        if plugin.has_room(now) {
+            self.wake_waiting(None, now);
+            self.to_wake.push(slot.facts.outbox);
+        }
+    }
+
+    /// Lets automatic concurrency count a call, or notes that a fixed limit is the bottleneck.
+    fn observe(&mut self, slot: &Slot, end: CallEnd, now: Instant) {
+        let has_waited = now >= slot.started + WAITING_CALL;
+        let is_relay_full = has_waited && self.running_calls() + self.plugin_count > self.calls_max;
+        let Some(plugin) = self.plugins.get_mut(&slot.plugin) else { return };
+        let running = plugin.outboxes.total.running;
+        let Some(scaling) = plugin.limits.scaling else {
+            if has_waited && running >= plugin.slots() {
+                plugin.full = Some((now, Restraint::PluginSetting));
+            } else if is_relay_full {
+                plugin.full = Some((now, Restraint::RelaySetting));
+            }
+            return;
+        };
+        if !plugin.automatic.end(slot.started, end, running, now) {
+            return;
+        }
+        let mut slots = self.calls_max.saturating_sub(UNGROWN_SLOTS);
+        let mut memory = self.memory_budget.unwrap_or(0);
+        for (_, other) in self.plugins.iter().filter(|(name, other)| **name != slot.plugin && other.messages() > 0) {
+            slots = slots.saturating_sub(other.slots());
+            memory = memory.saturating_sub(
+                other.limits.scaling.map_or(0, |scaling| scaling.instance_bytes) * other.slots() as u64,
+            );
+        }
+        let instances = usize::try_from(memory / scaling.instance_bytes.max(1)).unwrap_or(usize::MAX);
+        if let Some(plugin) = self.plugins.get_mut(&slot.plugin) {
+            plugin.automatic.adjust(Headroom { slots, instances, deadline: scaling.deadline }, now);
+        }
+    }
+
+    /// Wakes the outboxes that wait for any account, since a slot that one plugin frees may be what another lacks.
+    pub fn wake_waiting(&mut self, except: Option<OutboxId>, now: Instant) {
+        for plugin in self.plugins.values_mut() {
+            self.to_wake.extend(plugin.outboxes.next_to_claim(None).filter(|_| plugin.has_room(now)));
+        }
+        let refused = self.shared.values().flat_map(SharedAccount::refused_outboxes);
+        self.to_wake.extend(refused.filter(|outbox| Some(*outbox) != except));
+    }
+
+    /// Returns when a message can start or has to be released, if nothing else happens until then.
+    pub fn next_event(&self, now: Instant) -> Option<Instant> {
+        let of_plugin = |plugin: &PluginAccount<M>| {
+            let stale_at = plugin.outboxes.oldest_queued_at().map(|since| since + QUEUED_FOR_MAX);
+            let overflows_at = plugin.held_back.oldest_held_at().map(|since| since + HELD_FOR_MAX);
+            earlier(earlier(stale_at, overflows_at), self.next_start_of(plugin, now))
+        };
+        self.plugins.values().filter_map(of_plugin).min()
+    }
+
+    /// Gives up the messages that have waited in memory for too long.
+    pub fn release_stale(&mut self, now: Instant) {
+        for plugin in self.plugins.values_mut() {
+            let stale = plugin.outboxes.remove(|queued| now >= queued.since + QUEUED_FOR_MAX);
+            self.to_release.extend(stale.into_iter().map(|queued| Released::Stale(queued.message)));
+            let overflow = plugin.held_back.remove(|queued| now >= queued.since + HELD_FOR_MAX, now);
+            self.to_release.extend(overflow.into_iter().map(Released::HeldBack));
+        }
+        if !self.to_release.is_empty() {
+            self.wake_waiting(None, now);
+        }
+    }
+
+    /// Gives up all waiting messages of an outbox that stops.
+    pub fn stop(&mut self, outbox: OutboxId, now: Instant) {
+        let is_own = |queued: &Queued<M>| queued.facts.outbox == outbox;
+        for plugin in self.plugins.values_mut() {
+            let queued = plugin.outboxes.remove(is_own).into_iter().map(|queued| queued.message);
+            let held_back = plugin.held_back.remove(is_own, now).into_iter().map(|overflow| overflow.message);
+            self.to_release.extend(queued.chain(held_back).map(Released::Stopped));
+            plugin.outboxes.line_up(outbox, None);
+        }
+        self.shared.values_mut().for_each(|shared| shared.set_due(outbox, std::iter::empty(), now));
+        self.wake_waiting(None, now);
+    }
+}
+
+pub(super) fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
+    one.min(other).or(one).or(other)
+}

@@ -1,0 +1,36 @@
+//! A claimed message, as the accounts see it before and during its call.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use outboxd_core::pacing::Ticket;
+
+/// Identifies an outbox within one relay.
+pub type OutboxId = u64;
+
+/// A message that waits in memory, under its lease.
+pub struct Queued<M> {
+    pub message: M,
+    pub facts: Facts,
+    pub since: Instant,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Facts {
+    pub outbox: OutboxId,
+    pub bytes: usize,
+    pub is_retry: bool,
+    pub has_lost_lease: bool,
+    /// It has already waited for its destination in the table.
+    pub was_held_back: bool,
+}
+
+/// What a running message has taken from the accounts.
+pub struct Slot {
+    pub plugin: Arc<str>,
+    pub facts: Facts,
+    pub started: Instant,
+    /// Its turn at its destination, if it was held back.
+    pub turn: Option<Ticket>,
+    pub(super) shared_start: Option<std::ops::Range<Instant>>,
+}

@@ -1,0 +1,28 @@
+//! The one owner of a relay's capacity. It counts every call, and decides which message starts. Pure.
+//!
+//! ```text
+//! reserve   sets slots aside for a claim (reserve.rs)
+//! start     takes a claimed message from its queue, if each of its accounts has room
+//! finish    returns its slot
+//! ```
+//!
+//! The accounts are the relay's, a [`plugin`]'s, each of its [`outboxes`]', a paced destination's ([`held_back`]) and a
+//! [`shared`] limit's. A plugin's health and automatic concurrency only set their limits.
+
+mod accounts;
+mod batches;
+mod held_back;
+mod message;
+mod outboxes;
+mod plugin;
+mod prefetch;
+mod reserve;
+mod shared;
+mod status;
+#[cfg(test)]
+mod tests;
+
+pub use accounts::{Capacity, Finished, Released, Start};
+pub use held_back::Overflow;
+pub use message::{Facts, OutboxId, Queued, Slot};
+pub use reserve::{Demand, Grant, Plan, Reach};

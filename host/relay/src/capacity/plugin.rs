@@ -1,0 +1,183 @@
+//! One plugin's account: its slots, its rate limit, and the retries' share of them.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use outboxd_base::plugins::{Account, PluginLimits};
+use outboxd_core::Bucket;
+use outboxd_core::concurrency::{AutomaticSlots, Restraint};
+use outboxd_core::failure::retry_slots;
+use outboxd_core::pacing::{Reply, Ticket};
+
+use super::batches::{BatchLoad, BatchSize};
+use super::held_back::HeldBack;
+use super::message::{Queued, Slot};
+use super::outboxes::Outboxes;
+use super::prefetch::{Prefetch, claim_min};
+
+/// Retries that never stop still get an odd slot in this part of each five minutes, or a busy key's would starve. Seconds.
+const RETRIES_FAVORED: Range<u64> = 290..300;
+
+pub struct PluginAccount<M> {
+    pub limits: PluginLimits,
+    pub automatic: AutomaticSlots,
+    pub outboxes: Outboxes<M>,
+    pub held_back: HeldBack<M>,
+    pub prefetch: Prefetch,
+    /// Set if it takes batches. Each of its messages then starts at once, and waits in the plugin's collector.
+    batch: Option<BatchSize>,
+    /// Its batch calls that have a place in its shared limit.
+    pub batch_calls: usize,
+    /// The rate limit's token bucket, and when it was last refilled.
+    bucket: Option<(Bucket, Instant)>,
+    /// First attempts get as much time as the retries before them took.
+    first_attempts_favored: Range<Instant>,
+    /// When a call last ended while a fixed limit was reached.
+    pub full: Option<(Instant, Restraint)>,
+    /// When its due messages were last refused, and by whom.
+    pub refused: Option<(Instant, Account)>,
+}
+
+impl<M> PluginAccount<M> {
+    pub fn new(now: Instant) -> Self {
+        PluginAccount {
+            limits: PluginLimits::default(),
+            automatic: AutomaticSlots::new(now),
+            outboxes: Outboxes::new(),
+            held_back: HeldBack::new(),
+            prefetch: Prefetch::new(now),
+            batch: None,
+            batch_calls: 0,
+            bucket: None,
+            first_attempts_favored: now..now,
+            full: None,
+            refused: None,
+        }
+    }
+
+    /// Follows the plugin's current version. The token bucket is reset only if the rate has changed.
+    pub fn set_limits(&mut self, limits: PluginLimits, now: Instant) {
+        if self.limits.rate != limits.rate {
+            self.bucket = limits.rate.map(|rate| (Bucket::full(rate), now));
+        }
+        self.batch = self.batch.filter(|_| limits.batch.is_some());
+        self.limits = limits;
+        if self.outboxes.total.running == 0 {
+            self.automatic.idle(now);
+        }
+    }
+
+    /// Returns the most concurrent calls.
+    pub fn slots(&self) -> usize {
+        if self.limits.scaling.is_some() { self.automatic.limit } else { self.limits.concurrency.max(1) }
+    }
+
+    /// Returns how many messages are running, queued or being claimed.
+    pub fn messages(&self) -> usize {
+        self.outboxes.total.claimed() + self.outboxes.total.reserved
+    }
+
+    /// Returns how many of the relay's slots so many of its messages use.
+    pub fn calls_for(&self, messages: usize) -> usize {
+        match self.batch {
+            Some(size) => size.load(self.slots(), messages).calls(),
+            None => messages.min(self.slots().max(self.outboxes.total.running)),
+        }
+    }
+
+    /// Returns its load if it takes batches. Its first claim is that of any plugin, since no message's size is known.
+    pub fn batch_load(&self) -> Option<BatchLoad> {
+        Some(self.batch?.load(self.slots(), self.messages()))
+    }
+
+    /// Returns how many messages may queue. Under a rate limit, they would only wait.
+    pub fn prefetch_max(&mut self, now: Instant) -> usize {
+        if self.limits.batch.is_some() || self.bucket.is_some() { 0 } else { self.prefetch.ahead(self.slots(), now) }
+    }
+
+    /// Returns whether there is room for a full-sized claim. Otherwise each finished call would cause a claim of one.
+    pub fn has_room(&mut self, now: Instant) -> bool {
+        if let Some(load) = self.batch_load() {
+            return load.room(self.slots()) > 0;
+        }
+        let prefetch = self.prefetch_max(now);
+        self.messages() <= self.slots() + prefetch - claim_min(prefetch)
+    }
+
+    /// Returns the token bucket as it is once `upcoming` more messages have started.
+    pub fn bucket(&self, upcoming: usize, now: Instant) -> Option<Bucket> {
+        let (mut bucket, filled) = self.bucket?;
+        bucket.fill(now.saturating_duration_since(filled));
+        (0..upcoming).for_each(|_| bucket.take());
+        Some(bucket)
+    }
+
+    /// Returns whether a retry may get a slot that can't be split, such as the only one of a plugin or a key.
+    pub fn favors_retries(&self, now: Instant) -> bool {
+        let lasted = now.saturating_duration_since(self.first_attempts_favored.start).as_secs();
+        now >= self.first_attempts_favored.end || RETRIES_FAVORED.contains(&(lasted % RETRIES_FAVORED.end))
+    }
+
+    /// Returns whether another retry may start. They would otherwise take every slot, and might all hang.
+    fn may_retry(&self) -> bool {
+        self.batch.is_some() || self.outboxes.total.running_retries < retry_slots(self.slots())
+    }
+
+    pub fn push(&mut self, queued: Queued<M>) {
+        self.batch = self.limits.batch.map(|limits| BatchSize::after(self.batch, limits, queued.facts.bytes));
+        self.prefetch.claimed(queued.facts.bytes);
+        self.outboxes.push(queued, self.slots());
+    }
+
+    /// Returns when its own limits let a waiting message start, unless that takes a finished call.
+    pub fn next_start(&self, now: Instant) -> Option<Instant> {
+        let total = self.outboxes.total;
+        if (total.queued == 0 && self.held_back.is_empty()) || (self.batch.is_none() && total.running >= self.slots()) {
+            return None;
+        }
+        let has_queued = total.queued > if self.may_retry() { 0 } else { total.queued_retries };
+        let turn = if has_queued { now } else { self.held_back.next_turn(self.may_retry(), now)?.0 };
+        Some(self.bucket(0, now).map_or(turn, |bucket| turn.max(now + bucket.until_next())))
+    }
+
+    /// Starts the message that [`PluginAccount::next_start`] allows now.
+    pub fn start(&mut self, now: Instant) -> Option<(Queued<M>, Option<Ticket>)> {
+        let (queued, turn) = match self.held_back.pop(self.may_retry(), self.slots(), now) {
+            Some((queued, turn)) => (queued, Some(turn)),
+            None => (self.outboxes.pop(self.may_retry())?, None),
+        };
+        self.bucket = self.bucket(1, now).map(|bucket| (bucket, now));
+        self.outboxes.change(queued.facts.outbox, |account| {
+            account.running += 1;
+            account.running_retries += usize::from(queued.facts.is_retry);
+        });
+        if queued.facts.has_lost_lease {
+            self.automatic.saw_crash_suspect();
+        }
+        Some((queued, turn))
+    }
+
+    pub fn finish(&mut self, slot: &Slot, now: Instant) {
+        self.outboxes.change(slot.facts.outbox, |account| {
+            account.running -= 1;
+            account.running_retries -= usize::from(slot.facts.is_retry);
+        });
+        if let Some(unused) = slot.turn {
+            self.held_back.paces.end(unused, Reply::Other, now);
+        }
+        let took = now - slot.started;
+        // Taking turns is fair enough for fast retries.
+        if slot.facts.is_retry && took >= Duration::from_millis(250) {
+            let favored = &self.first_attempts_favored;
+            self.first_attempts_favored =
+                if favored.contains(&now) { favored.start } else { now }..favored.end.max(now + took);
+        }
+    }
+
+    /// Returns the token of a call that sent nothing.
+    pub fn refund_rate(&mut self) {
+        if let Some((bucket, _)) = &mut self.bucket {
+            bucket.fill(bucket.rate().interval());
+        }
+    }
+}

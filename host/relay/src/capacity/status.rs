@@ -1,0 +1,39 @@
+//! Says what limits each plugin, for the admin UI and the metrics.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use outboxd_base::plugins::{PluginConcurrency, PluginStatus};
+use outboxd_core::concurrency::Restraint;
+
+use super::accounts::Capacity;
+use super::plugin::PluginAccount;
+
+/// A limit counts as the bottleneck for this long after it was reached.
+const REACHED_FOR: Duration = Duration::from_secs(5);
+
+impl<M> Capacity<M> {
+    pub fn statuses(&mut self, now: Instant) -> Vec<PluginStatus> {
+        self.plugins.iter_mut().map(|(name, plugin)| status(name, plugin, now)).collect()
+    }
+}
+
+fn status<M>(name: &Arc<str>, plugin: &mut PluginAccount<M>, now: Instant) -> PluginStatus {
+    if plugin.messages() == 0 {
+        plugin.automatic.idle(now);
+    }
+    let is_automatic = plugin.limits.scaling.is_some();
+    let restraint = match plugin.full {
+        _ if !plugin.held_back.is_empty() => Restraint::Refusals,
+        _ if is_automatic => plugin.automatic.restraint,
+        Some((at, restraint)) if now < at + REACHED_FOR => restraint,
+        _ => Restraint::Demand,
+    };
+    let concurrency = PluginConcurrency { plugin: name.clone(), limit: plugin.slots(), is_automatic, restraint };
+    PluginStatus {
+        plugin: name.clone(),
+        concurrency: plugin.limits.batch.is_none().then_some(concurrency),
+        waits_for: plugin.refused.clone().filter(|(at, _)| now < *at + REACHED_FOR).map(|(_, account)| account),
+        paced_destinations: plugin.held_back.paces.active(now),
+    }
+}

@@ -1,0 +1,171 @@
+use std::time::{Duration, Instant};
+
+use outboxd_base::plugins::{Account, PluginLimits};
+use outboxd_core::concurrency::CallEnd;
+use outboxd_core::{BatchLimits, Order, Rate};
+
+use super::*;
+
+const MS: Duration = Duration::from_millis(1);
+
+struct Relay {
+    capacity: Capacity<usize>,
+    limits: PluginLimits,
+    running: Vec<Start<usize>>,
+    now: Instant,
+}
+
+impl Relay {
+    fn new(calls_max: usize, plugins: usize, concurrency: usize) -> Relay {
+        let mut capacity = Capacity::new(calls_max, None);
+        capacity.plugin_count = plugins;
+        Relay {
+            capacity,
+            limits: PluginLimits { concurrency, ..PluginLimits::default() },
+            running: vec![],
+            now: Instant::now(),
+        }
+    }
+
+    fn plan(&mut self, plugin: &str, reach: Reach) -> Plan {
+        let topics = ["a", "b", "c"].map(|topic| (topic.into(), Order::None)).into();
+        let demand = Demand { plugin: plugin.into(), limits: self.limits.clone(), topics };
+        let plan = self.capacity.reserve(0, true, vec![demand], usize::MAX, reach, self.now);
+        self.capacity.end_reservation(0, self.now);
+        plan
+    }
+
+    fn claimable(&mut self, plugin: &str) -> usize {
+        self.plan(plugin, Reach::Prefetch).grants.iter().map(|grant| grant.slots).sum()
+    }
+
+    fn add(&mut self, plugin: &str, count: usize, is_retry: bool) {
+        let account = self.capacity.plugin(&plugin.into(), &self.limits, self.now);
+        for message in 0..count {
+            account.push(Queued {
+                message,
+                facts: Facts { bytes: 100, is_retry, ..Facts::default() },
+                since: self.now,
+            });
+        }
+        self.start();
+    }
+
+    fn start(&mut self) {
+        self.running.extend(std::iter::from_fn(|| self.capacity.start(self.now)));
+    }
+
+    fn finish(&mut self, finished: Finished<usize>) {
+        self.capacity.finish(&self.running.remove(0).slot, finished, self.now);
+        self.start();
+    }
+
+    fn waits_for(&mut self) -> Option<Account> {
+        self.capacity.statuses(self.now).remove(0).waits_for
+    }
+}
+
+#[test]
+fn a_plugins_slots_are_split_among_its_due_topics_oldest_first() {
+    let grant = Relay::new(64, 1, 16).plan("shop", Reach::Prefetch).grants.remove(0);
+
+    assert_eq!(Vec::from_iter(grant.lanes(&grant.topics, grant.slots, 0).iter().map(|lane| lane.slots)), [6, 5, 5]);
+}
+
+#[test]
+fn a_busy_plugin_leaves_a_slot_for_each_idle_one() {
+    let mut relay = Relay::new(8, 4, 64);
+    assert_eq!(relay.claimable("hung"), 5);
+
+    relay.add("hung", 5, false);
+
+    assert_eq!([relay.claimable("hung"), relay.claimable("shop")], [0, 1]);
+    assert_eq!(relay.waits_for(), Some(Account::Relay));
+}
+
+#[test]
+fn batches_are_claimed_whole_and_use_one_slot_each() {
+    let mut relay = Relay::new(6, 2, 4);
+    relay.limits.batch = Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO });
+    relay.add("rows", 1500, false);
+
+    assert_eq!([relay.running.len(), relay.claimable("rows"), relay.claimable("mail")], [1500, 500, 3]);
+}
+
+#[test]
+fn only_real_calls_let_a_plugin_prefetch_and_a_careful_claim_stays_small() {
+    for (is_called, expected) in [(true, 116), (false, 16)] {
+        let mut relay = Relay::new(64, 1, 16);
+        relay.add("shop", 100, false);
+        for _ in 0..100 {
+            relay.finish(if is_called { Finished::Called(CallEnd::Success) } else { Finished::NotCalled });
+        }
+        relay.now += 50 * MS;
+
+        assert_eq!([relay.claimable("shop"), relay.plan("shop", Reach::Careful).grants[0].slots], [expected, 16]);
+    }
+}
+
+#[test]
+fn a_rate_limits_claims_and_starts_and_a_corrected_one_applies_at_once() {
+    let mut relay = Relay::new(64, 1, 16);
+    relay.limits.rate = Rate::per_second(30.0);
+    assert_eq!(relay.claimable("shop"), 3);
+
+    relay.add("shop", 4, false);
+
+    assert_eq!((relay.running.len(), relay.capacity.next_event(relay.now)), (3, Some(relay.now + 34 * MS)));
+    assert_eq!(relay.plan("shop", Reach::Prefetch).allowed_at, Some(relay.now + 67 * MS));
+    assert_eq!(relay.waits_for(), Some(Account::Rate));
+    relay.limits.rate = Rate::per_second(100.0);
+    assert_eq!(relay.claimable("shop"), 9);
+}
+
+#[test]
+fn a_lowered_concurrency_applies_as_calls_end_and_stale_messages_are_released() {
+    let mut relay = Relay::new(64, 1, 2);
+    relay.add("shop", 3, false);
+    relay.limits.concurrency = 1;
+    relay.add("shop", 1, false);
+
+    relay.finish(Finished::NotCalled);
+    relay.capacity.release_stale(relay.now + 999 * MS);
+    assert_eq!((relay.running.len(), relay.capacity.to_release.len()), (1, 0));
+
+    relay.capacity.release_stale(relay.now + 1000 * MS);
+    assert_eq!((relay.capacity.to_release.len(), relay.capacity.next_event(relay.now)), (2, None));
+}
+
+#[test]
+fn first_attempts_get_as_much_time_as_a_slow_retry_took() {
+    let mut relay = Relay::new(64, 1, 1);
+    relay.add("shop", 1, true);
+    relay.now += 14_000 * MS;
+    relay.finish(Finished::Called(CallEnd::TimedOut));
+
+    let favors_retries = [13_000, 1000].map(|ms| {
+        relay.now += ms * MS;
+        relay.plan("shop", Reach::Careful).grants[0].favors_retries
+    });
+
+    assert_eq!(favors_retries, [false, true]);
+}
+
+proptest::proptest! {
+    #[test]
+    fn no_account_is_ever_exceeded(
+        steps in proptest::collection::vec(("[a-c]", 0usize..30, proptest::bool::ANY, 0usize..20), 1..20),
+        calls_max in 1usize..40, concurrency in 1usize..20,
+    ) {
+        let mut relay = Relay::new(calls_max, 3, concurrency);
+        for (plugin, added, is_retry, finished) in steps {
+            relay.add(&plugin, added, is_retry);
+            (0..finished.min(relay.running.len())).for_each(|_| relay.finish(Finished::NotCalled));
+
+            let claimable = relay.claimable(&plugin);
+            let own = || relay.running.iter().filter(|start| *start.slot.plugin == plugin);
+            proptest::prop_assert!(relay.running.len() + claimable <= calls_max && own().count() + claimable <= concurrency);
+            proptest::prop_assert!(own().filter(|start| start.slot.facts.is_retry).count() <= concurrency - concurrency / 4);
+        }
+    }
+}

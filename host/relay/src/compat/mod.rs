@@ -1,0 +1,66 @@
+//! The released way to assemble a relay, for programs that embed one. The binary uses [`crate::delivery::Dispatcher`].
+
+pub mod concurrency;
+mod options;
+
+use std::sync::Arc;
+
+use outboxd_base::handler::{self, Handlers};
+use outboxd_core::Jitter;
+use outboxd_store::OutboxStore;
+
+pub use self::options::RelayOptions;
+use crate::delivery::{Concurrency, Relay, Settings, Shared};
+use crate::metrics::{Metered, MeteredHandlers, Recent};
+
+/// What the outboxes of one process share: the plugins' workers, rate limits and failures, and the permit for a crash
+/// suspect.
+pub struct Slots(Shared);
+
+impl Slots {
+    /// `concurrency` is the maximum number of concurrent calls across all outboxes.
+    pub fn new(concurrency: usize) -> Self {
+        Slots(Shared::new(Concurrency::Fixed(concurrency)))
+    }
+}
+
+impl Relay {
+    pub fn new(
+        store: Arc<dyn OutboxStore>,
+        handlers: Arc<dyn Handlers>,
+        draw_jitter: Arc<dyn Fn() -> Jitter + Send + Sync>,
+        options: RelayOptions,
+    ) -> Self {
+        // Only `ObservedHandlers` makes such a relay's concurrency automatic.
+        let concurrency = Concurrency::Fixed(options.calls_max());
+        let settings = Settings { concurrency, ..options.settings(0) };
+        Relay::assemble(
+            outboxd_store::adapt(store),
+            handler::adapt(handlers),
+            Shared::new(concurrency),
+            None,
+            draw_jitter,
+            settings,
+        )
+    }
+
+    /// Makes this the loop of one of several outboxes, which get fair shares of `slots`.
+    pub fn sharing(mut self, slots: &Slots, outbox: Arc<str>) -> Self {
+        self.outbox = Some(outbox);
+        self.shared = slots.0.clone();
+        self
+    }
+}
+
+impl Metered {
+    /// Counts in `recent` too, for the admin UI.
+    pub fn new(inner: Arc<dyn OutboxStore>, recent: Arc<Recent>) -> Self {
+        Metered::around(outboxd_store::adapt(inner), recent)
+    }
+}
+
+impl MeteredHandlers {
+    pub fn new(inner: Arc<dyn Handlers>) -> Self {
+        MeteredHandlers::around(handler::adapt(inner))
+    }
+}

@@ -1,0 +1,73 @@
+//! Decides what follows from an attempt, given what the relay knows of outages, and logs it.
+
+use std::sync::Arc;
+
+use outboxd_base::plugins::CallResult;
+use outboxd_base::plugins::pacing::Paced;
+use outboxd_core::failure::{Carryover, Conclusion, Ended, Outage, Outages};
+use outboxd_core::{Claim, Jitter, Outcome, Transition, one_line};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::slots::now;
+
+/// Concludes a call of `plugin`, and returns whether logging it would flood the log. Retries are slowed only if something
+/// `can_wake` them.
+pub fn conclude(
+    ended: &Ended,
+    (plugin, result): (&Arc<str>, &CallResult),
+    carryover: &mut Carryover,
+    outages: &Mutex<Outages>,
+    can_wake: bool,
+    draw: &dyn Fn() -> Jitter,
+) -> (Conclusion, bool) {
+    carryover.batch_max = result.batch_max.or(carryover.batch_max);
+    if result.paced == Paced::Throttled
+        && let Some(conclusion) = ended.conclude_throttled(carryover.throttled, draw)
+    {
+        carryover.throttled += 1;
+        return (conclusion, true);
+    }
+    if *ended.outcome == Outcome::Success {
+        let lasted = outages.lock().succeeded(plugin, &result.contacts, now());
+        if let Some(seconds) = lasted.map(|lasted| lasted.as_secs()) {
+            tracing::info!(%plugin, "plugin {plugin} delivers again after {seconds} s; retrying the messages that failed");
+        }
+    }
+    if !ended.is_failure() || !can_wake {
+        return (ended.conclude(None, draw), false);
+    }
+    let Outage { lasted, is_new, is_noisy } = outages.lock().failed(plugin, ended.cause, !ended.past.is_retry, now());
+    if is_new {
+        let error = one_line(ended.outcome.parts().1.unwrap_or_default(), 300);
+        tracing::warn!(%plugin, "plugin {plugin}: many messages in a row have failed; their retries are slowed until one succeeds: {error}");
+    }
+    let conclusion = ended.conclude(lasted, draw);
+    let is_down = outages.lock().is_down(plugin, ended.cause, now());
+    (if is_down { ended.probe_sooner(conclusion, result.had_effects) } else { conclusion }, is_noisy)
+}
+
+/// Logs a transition. Retries are logged only at the debug level while they would flood the log.
+pub fn report(claim: &Claim, transition: &Transition, requested_at: Instant, is_noisy: bool) {
+    let (id, topic, attempt) = (claim.message.id, &*claim.message.topic, claim.attempt.0);
+    match transition {
+        Transition::Delivered => {
+            tracing::debug!(message.id = %id, topic, attempt, "message {id} was delivered in {} ms", requested_at.elapsed().as_millis());
+        }
+        Transition::Pending { reason, error, .. } | Transition::Released { reason, error, .. } if is_noisy => {
+            tracing::debug!(message.id = %id, topic, attempt, reason = %reason, "message {id} failed too: {reason}: {}", one_line(error, 300));
+        }
+        Transition::Pending { after, reason, error } => {
+            let (after, error) = (after.as_secs_f64(), one_line(error, 300));
+            tracing::info!(message.id = %id, topic, attempt, reason = %reason, "message {id} will be retried in {after:.1} s: {reason}: {error}");
+        }
+        Transition::Released { reason, error, .. } => {
+            let error = one_line(error, 300);
+            tracing::info!(message.id = %id, topic, attempt, reason = %reason, "message {id} was released without using an attempt: {reason}: {error}");
+        }
+        Transition::Dead { reason, error } => {
+            let error = one_line(error, 300);
+            tracing::warn!(message.id = %id, topic, attempt, reason = %reason, "message {id} is dead: {reason}: {error}");
+        }
+    }
+}

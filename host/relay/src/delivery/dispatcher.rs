@@ -1,0 +1,76 @@
+//! Assembles a relay. The binary, the simulations and the benchmarks all do it here.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use outboxd_base::plugins::{Layer, PluginStatus, Plugins, Route};
+use outboxd_core::shared_limit::SharedLimit;
+use outboxd_store::OutboxLimits;
+use outboxd_store::delivery::DeliveryStore;
+use tokio_util::sync::CancellationToken;
+
+use super::attempt::DrawJitter;
+use super::relay::{Relay, Shared};
+use super::settings::Settings;
+use super::shared_limits::Renewer;
+use crate::metrics::MeteredHandlers;
+
+/// The plugins and the capacity of one process. As [`Plugins`], it also says what limits each of them.
+pub struct Dispatcher {
+    plugins: Arc<dyn Plugins>,
+    shared: Shared,
+    draw_jitter: DrawJitter,
+    settings: Settings,
+}
+
+impl Dispatcher {
+    pub fn new(plugins: Arc<dyn Plugins>, settings: Settings, draw_jitter: DrawJitter) -> Arc<Dispatcher> {
+        let plugins = Arc::new(MeteredHandlers::around(plugins));
+        Arc::new(Dispatcher { plugins, shared: Shared::new(settings.concurrency), draw_jitter, settings })
+    }
+
+    /// Returns the delivery loop of an outbox, which has a name if it is one of several.
+    pub fn relay(&self, store: Arc<dyn DeliveryStore>, outbox: Option<Arc<str>>) -> Relay {
+        Relay::assemble(
+            store,
+            self.plugins.clone(),
+            self.shared.clone(),
+            outbox,
+            self.draw_jitter.clone(),
+            self.settings,
+        )
+    }
+
+    /// Replaces the definitions of the shared limits. A plugin that names another one starts nothing.
+    pub fn set_limits(&self, limits: BTreeMap<String, SharedLimit>) {
+        self.shared.slots.update(|capacity, now| {
+            capacity.shared.values_mut().for_each(|account| account.limit = None);
+            for (name, limit) in limits {
+                capacity.shared.entry(name.into()).or_default().limit = Some(limit);
+            }
+            capacity.wake_waiting(None, now);
+        });
+    }
+
+    /// Keeps this relay's share of a limit while it has work for it. Cancel `end` once the calls have drained; the share is
+    /// then given up.
+    pub async fn share_limit(&self, name: &str, store: Arc<dyn OutboxLimits>, end: CancellationToken) {
+        Renewer::new(name, store, self.shared.slots.clone(), self.settings.lease, self.draw_jitter.clone())
+            .run(end)
+            .await;
+    }
+}
+
+impl Layer for Dispatcher {
+    fn inner(&self) -> &dyn Plugins {
+        &*self.plugins
+    }
+
+    fn wrap_route(&self, route: Route) -> Route {
+        route
+    }
+
+    fn wrap_statuses(&self) -> Vec<PluginStatus> {
+        self.shared.slots.with(|capacity, now| capacity.statuses(now))
+    }
+}

@@ -1,0 +1,244 @@
+//! Keeps the [`Capacity`] behind a lock, and does what it decides: start workers, release messages and wake outboxes.
+//!
+//! A worker is a task that delivers a plugin's messages one after another, which saves about 2 µs per message over spawning
+//! a task for each.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use outboxd_base::plugins::BatchGate;
+use outboxd_base::plugins::pacing::{Pacer, Turn, TurnRequest};
+use outboxd_core::pacing::{Destination, Reply, Ticket};
+use outboxd_core::{Blame, Outcome, Reason};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{sleep_until, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+use crate::capacity::{Capacity, Finished, OutboxId, Released, Slot, Start};
+
+/// A batch that its shared limit doesn't admit within this time is released.
+const BATCH_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// A claimed message.
+pub trait Work: Sized + Send + 'static {
+    fn spawn_worker(self, worker: Worker<Self>);
+
+    fn release(released: Released<Self>);
+}
+
+pub struct Slots<M> {
+    state: Mutex<State<M>>,
+    /// Notified when messages are due for a shared limit.
+    pub shared_demand: Notify,
+    /// Notified when a shared limit may have room for a batch.
+    pub shared_room: Notify,
+}
+
+struct State<M> {
+    capacity: Capacity<M>,
+    /// Wakes each outbox's delivery loop.
+    outboxes: HashMap<OutboxId, Arc<Notify>>,
+    last_outbox: OutboxId,
+    /// When the next timer fires.
+    timer: Option<Instant>,
+}
+
+/// One outbox's access to the slots, until it is dropped.
+pub struct OutboxSlots<M: Work> {
+    pub all: Arc<Slots<M>>,
+    pub id: OutboxId,
+    /// Notified when it may be able to claim.
+    pub room: Arc<Notify>,
+}
+
+/// The slot of a running message. It is returned when this is dropped, also after a panic.
+pub struct Worker<M: Work> {
+    slots: Arc<Slots<M>>,
+    pub slot: Slot,
+    /// How long the message was queued or held back.
+    pub waited: Duration,
+    has_finished: bool,
+}
+
+/// The time as the pure code takes it. It is virtual in a simulation.
+pub fn now() -> Instant {
+    tokio::time::Instant::now().into_std()
+}
+
+impl<M: Work> Slots<M> {
+    pub fn new(capacity: Capacity<M>) -> Arc<Self> {
+        let state = Mutex::new(State { capacity, outboxes: HashMap::new(), last_outbox: 0, timer: None });
+        Arc::new(Slots { state, shared_demand: Notify::new(), shared_room: Notify::new() })
+    }
+
+    pub fn join(self: &Arc<Self>) -> OutboxSlots<M> {
+        let mut state = self.state.lock();
+        state.last_outbox += 1;
+        let id = state.last_outbox;
+        OutboxSlots { all: self.clone(), id, room: state.outboxes.entry(id).or_default().clone() }
+    }
+
+    /// Reads the capacity, or makes a change that lets no message start.
+    pub fn with<T>(&self, change: impl FnOnce(&mut Capacity<M>, Instant) -> T) -> T {
+        let mut state = self.state.lock();
+        let result = change(&mut state.capacity, now());
+        state.wake_outboxes();
+        result
+    }
+
+    /// Makes a change, and starts or releases the messages that it affects.
+    pub fn update(self: &Arc<Self>, change: impl FnOnce(&mut Capacity<M>, Instant)) {
+        self.update_as(None, change);
+    }
+
+    /// The same for a worker of `plugin`, which gets the first of that plugin's messages that starts.
+    fn update_as(
+        self: &Arc<Self>,
+        plugin: Option<&str>,
+        change: impl FnOnce(&mut Capacity<M>, Instant),
+    ) -> Option<Start<M>> {
+        let mut state = self.state.lock();
+        let now = now();
+        change(&mut state.capacity, now);
+        let mut own = None;
+        let mut others = Vec::new();
+        while let Some(start) = state.capacity.start(now) {
+            match own.is_none() && plugin == Some(&start.slot.plugin) {
+                true => own = Some(start),
+                false => others.push(start),
+            }
+        }
+        let timer = state.capacity.next_event(now).filter(|at| state.timer.is_none_or(|timer| *at < timer));
+        state.timer = timer.or(state.timer);
+        let released = std::mem::take(&mut state.capacity.to_release);
+        state.wake_outboxes();
+        // Dropping a message can drop its outbox, which takes the lock.
+        drop(state);
+
+        for Start { message, slot, waited } in others {
+            message.spawn_worker(Worker { slots: self.clone(), slot, waited, has_finished: false });
+        }
+        released.into_iter().for_each(M::release);
+        if let Some(at) = timer {
+            tokio::spawn(self.clone().tick_at(at));
+        }
+        own
+    }
+
+    async fn tick_at(self: Arc<Self>, at: Instant) {
+        sleep_until(at.into()).await;
+        // An earlier timer may have replaced this one.
+        if self.state.lock().timer.take_if(|timer| *timer == at).is_some() {
+            self.update(Capacity::release_stale);
+        }
+    }
+}
+
+impl<M> State<M> {
+    fn wake_outboxes(&mut self) {
+        while let Some(outbox) = self.capacity.to_wake.pop() {
+            self.outboxes.get(&outbox).inspect(|room| room.notify_one());
+        }
+    }
+}
+
+impl<M: Work> Drop for OutboxSlots<M> {
+    fn drop(&mut self) {
+        let mut state = self.all.state.lock();
+        state.outboxes.remove(&self.id);
+        state.capacity.line_up(self.id, &[], false, now());
+        state.capacity.end_reservation(self.id, now());
+        for plugin in state.capacity.plugins.values_mut().filter(|plugin| plugin.outboxes.of(self.id).claimed() == 0) {
+            plugin.outboxes.leave(self.id);
+        }
+        state.wake_outboxes();
+    }
+}
+
+impl<M: Work> Worker<M> {
+    /// Finishes a message and returns the plugin's next one, which may be another outbox's.
+    pub fn next(&mut self, finished: Finished<M>) -> Option<M> {
+        self.has_finished = true;
+        let Start { message, slot, waited } = self.slots.update_as(Some(&self.slot.plugin), |capacity, now| {
+            capacity.finish(&self.slot, finished, now);
+        })?;
+        self.slot = slot;
+        self.waited = waited;
+        self.has_finished = false;
+        Some(message)
+    }
+}
+
+impl<M: Work> Drop for Worker<M> {
+    /// Starts no other message, since the runtime may be shutting down. The next claim or timer does.
+    fn drop(&mut self) {
+        if !self.has_finished {
+            self.slots.with(|capacity, now| capacity.finish(&self.slot, Finished::NotCalled, now));
+        }
+    }
+}
+
+impl<M: Work> Pacer for Slots<M> {
+    fn take_turn(&self, plugin: &str, request: TurnRequest) -> Turn {
+        self.with(|capacity, now| {
+            let plugin = capacity.plugins.get_mut(plugin).expect("a running plugin has an account");
+            plugin.held_back.take_turn(request, plugin.slots(), now)
+        })
+    }
+
+    fn end(&self, plugin: &str, ticket: Ticket, reply: Reply) {
+        self.with(|capacity, now| {
+            capacity.plugins.get_mut(plugin).map(|plugin| plugin.held_back.paces.end(ticket, reply, now))
+        });
+    }
+
+    fn slow_down(&self, plugin: &str, ticket: Ticket) {
+        self.with(|capacity, now| {
+            capacity.plugins.get_mut(plugin).map(|plugin| plugin.held_back.paces.slow_down(ticket, now))
+        });
+    }
+
+    fn accepts_others(&self, plugin: &str, ticket: Ticket, to: Destination) -> bool {
+        self.with(|capacity, now| {
+            capacity.plugins.get(plugin).is_some_and(|plugin| plugin.held_back.paces.accepts_others(ticket, to, now))
+        })
+    }
+}
+
+/// Admits a plugin's batch calls to its shared limit, until `stopping` is cancelled.
+pub struct SharedBatches<M> {
+    pub slots: Arc<Slots<M>>,
+    pub plugin: Arc<str>,
+    pub stopping: CancellationToken,
+}
+
+struct BatchPermit<M: Work>(Arc<Slots<M>>, Arc<str>);
+
+#[async_trait]
+impl<M: Work> BatchGate for SharedBatches<M> {
+    async fn enter(&self) -> Result<Box<dyn Send>, Outcome> {
+        let give_up_at = now() + BATCH_WAIT_MAX;
+        while now() < give_up_at && !self.stopping.is_cancelled() {
+            let room = self.slots.shared_room.notified();
+            match self.slots.with(|capacity, now| capacity.start_batch(&self.plugin, now)) {
+                Ok(()) => return Ok(Box::new(BatchPermit(self.slots.clone(), self.plugin.clone()))),
+                Err(at) => timeout_at(at.unwrap_or(give_up_at).into(), room).await.ok(),
+            };
+        }
+        Err(Outcome::Fault {
+            reason: Reason::Interrupted,
+            error: "released because its shared limit had no room for its batch".into(),
+            blame: Blame::Host,
+        })
+    }
+}
+
+impl<M: Work> Drop for BatchPermit<M> {
+    fn drop(&mut self) {
+        self.0.with(|capacity, now| capacity.finish_batch(&self.1, now));
+        self.0.shared_room.notify_waiters();
+    }
+}

@@ -1,0 +1,223 @@
+//! Gives our stores the released traits, and lets a relay run on another program's implementation of them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use outboxd_core::failure::{Past, Pick, Position, Sleeper};
+use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, MessageId, Settlement};
+
+use super::{Claimed, Note, Notes, OutboxRetries, OutboxStore};
+use crate::delivery::{self, DeliveryStore, Waiting, WaitingPage};
+use crate::{ClaimTerms, Due, OutboxEndpoints, SleeperPage, StoreError, Wake};
+
+/// Returns the relay's interface to a store that has the released one.
+pub fn adapt(store: Arc<dyn OutboxStore>) -> Arc<dyn DeliveryStore> {
+    store.clone().as_delivery_store().unwrap_or_else(|| Arc::new(Foreign(store)))
+}
+
+#[async_trait]
+impl<S: DeliveryStore + 'static> OutboxStore for S {
+    fn as_delivery_store(self: Arc<Self>) -> Option<Arc<dyn DeliveryStore>> {
+        Some(self)
+    }
+
+    fn retries(&self) -> Option<&dyn OutboxRetries> {
+        self.can_wake().then_some(self)
+    }
+
+    async fn claim(&self, lanes: &[Lane], lease: Duration, lapses_max: u32) -> Result<Claimed, StoreError> {
+        Ok(self.claim_with(lanes, ClaimTerms { lease, lapses_max, pick: Pick::OLDEST }).await?.0)
+    }
+
+    async fn settle(&self, settlements: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
+        self.settle_with(settlements, &Notes::new()).await
+    }
+
+    async fn release(&self, released: &[Settlement]) -> Result<Vec<LeaseStatus>, StoreError> {
+        self.release_with(released, &Notes::new()).await
+    }
+
+    async fn due_topics(&self) -> Result<Due, StoreError> {
+        DeliveryStore::due_topics(self).await
+    }
+
+    async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
+        DeliveryStore::renew(self, held, lease).await
+    }
+
+    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
+        DeliveryStore::save(self, held, checkpoint).await
+    }
+
+    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
+        DeliveryStore::saved(self, held).await
+    }
+
+    async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
+        DeliveryStore::missing_insert(self).await
+    }
+
+    async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+        DeliveryStore::cancelled(self, ids).await
+    }
+
+    async fn wait_for_work(&self, at_most: Duration) -> Wake {
+        DeliveryStore::wait_for_work(self, at_most).await
+    }
+
+    fn endpoints(&self) -> Option<&dyn OutboxEndpoints> {
+        DeliveryStore::endpoints(self)
+    }
+
+    fn watches(&self) -> bool {
+        DeliveryStore::watches(self)
+    }
+}
+
+#[async_trait]
+impl<S: DeliveryStore> OutboxRetries for S {
+    async fn claim_with(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<(Claimed, Vec<Past>), StoreError> {
+        let delivery::Claimed { claims, more } = DeliveryStore::claim(self, lanes, terms).await?;
+        let (claims, pasts) = claims.into_iter().map(|(claim, previous)| (claim, previous.past)).unzip();
+        Ok((Claimed { claims, more }, pasts))
+    }
+
+    async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        DeliveryStore::settle(self, settlements, &from_released(notes)).await
+    }
+
+    async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        DeliveryStore::release(self, released, &from_released(notes)).await
+    }
+
+    /// A short page means that it is the last.
+    async fn sleepers(&self, mut page: SleeperPage<'_>) -> Result<Vec<Sleeper>, StoreError> {
+        let mut all = Vec::new();
+        loop {
+            let WaitingPage { messages, next } = self.waiting(Waiting::Failed, page).await?;
+            page.limit = page.limit.saturating_sub(messages.len() as u32);
+            page.after = next;
+            all.extend(messages);
+            if page.limit == 0 || next.is_none() {
+                return Ok(all);
+            }
+        }
+    }
+
+    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
+        DeliveryStore::live_topics(self).await
+    }
+
+    async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError> {
+        DeliveryStore::wake(self, topic, messages).await
+    }
+}
+
+fn from_released(notes: &Notes) -> delivery::Notes {
+    let convert = |Note { wait, events, log }| delivery::Note { wait, events, log, ..delivery::Note::default() };
+    notes.iter().map(|(id, note)| (*id, convert(note.clone()))).collect()
+}
+
+fn to_released(notes: &delivery::Notes) -> Notes {
+    let convert = |delivery::Note { wait, events, log, .. }| Note { wait, events, log };
+    notes.iter().map(|(id, note)| (*id, convert(note.clone()))).collect()
+}
+
+struct Foreign(Arc<dyn OutboxStore>);
+
+#[async_trait]
+impl DeliveryStore for Foreign {
+    async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<delivery::Claimed, StoreError> {
+        let (Claimed { claims, more }, pasts) = match self.0.retries() {
+            Some(store) => store.claim_with(lanes, terms).await?,
+            None => {
+                let claimed = self.0.claim(lanes, terms.lease, terms.lapses_max).await?;
+                let past = |claim: &Claim| Past { is_retry: claim.attempt.0 > 1, ..Past::default() };
+                let pasts = claimed.claims.iter().map(past).collect();
+                (claimed, pasts)
+            }
+        };
+        Ok(delivery::Claimed { claims: claims.into_iter().zip(pasts.into_iter().map(Into::into)).collect(), more })
+    }
+
+    async fn settle(
+        &self,
+        settlements: &[Settlement],
+        notes: &delivery::Notes,
+    ) -> Result<Vec<LeaseStatus>, StoreError> {
+        match self.0.retries() {
+            Some(store) => store.settle_with(settlements, &to_released(notes)).await,
+            None => self.0.settle(settlements).await,
+        }
+    }
+
+    async fn release(&self, released: &[Settlement], notes: &delivery::Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        match self.0.retries() {
+            Some(store) => store.release_with(released, &to_released(notes)).await,
+            None => self.0.release(released).await,
+        }
+    }
+
+    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
+        if let Some(store) = self.0.retries() {
+            return store.live_topics().await;
+        }
+        let due = self.0.due_topics().await?;
+        Ok(due.topics.into_iter().map(|due| (crate::row::milliseconds(due.oldest_due), due.topic)).collect())
+    }
+
+    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
+        let Some(store) = self.0.retries().filter(|_| kind == Waiting::Failed) else {
+            return Ok(WaitingPage::default());
+        };
+        let messages = store.sleepers(page).await?;
+        let next = messages.last().map(|last| last.position).filter(|_| messages.len() >= page.limit as usize);
+        Ok(WaitingPage { messages, next })
+    }
+
+    async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError> {
+        let Some(store) = self.0.retries() else { return Ok(0) };
+        store.wake(topic, messages).await
+    }
+
+    fn can_wake(&self) -> bool {
+        self.0.retries().is_some()
+    }
+
+    async fn due_topics(&self) -> Result<Due, StoreError> {
+        self.0.due_topics().await
+    }
+
+    async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
+        self.0.renew(held, lease).await
+    }
+
+    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
+        self.0.save(held, checkpoint).await
+    }
+
+    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
+        self.0.saved(held).await
+    }
+
+    async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
+        self.0.missing_insert().await
+    }
+
+    async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+        self.0.cancelled(ids).await
+    }
+
+    async fn wait_for_work(&self, at_most: Duration) -> Wake {
+        self.0.wait_for_work(at_most).await
+    }
+
+    fn endpoints(&self) -> Option<&dyn OutboxEndpoints> {
+        self.0.endpoints()
+    }
+
+    fn watches(&self) -> bool {
+        self.0.watches()
+    }
+}

@@ -1,0 +1,88 @@
+//! Assembles simulated relays as the binary does.
+
+use std::sync::Arc;
+
+use outboxd_base::plugins::{PluginStatus, Plugins, Route, Scaling};
+use outboxd_base::schedule::Schedule;
+use outboxd_core::{Jitter, Routing};
+use outboxd_relay::delivery::{Dispatcher, RelayOptions};
+
+use crate::faults::Dice;
+
+pub const MEMORY_BUDGET: u64 = 1 << 30;
+
+/// Runs a simulation in virtual time, on one thread.
+pub fn simulate<T>(run: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .build()
+        .expect("a runtime")
+        .block_on(run)
+}
+
+/// The settings that `outboxd init` writes.
+pub fn new_project() -> RelayOptions {
+    RelayOptions { concurrency: RelayOptions::AUTOMATIC, ..RelayOptions::default() }
+}
+
+pub fn dispatcher(plugins: Arc<dyn Plugins>, options: &RelayOptions, dice: &Dice) -> Arc<Dispatcher> {
+    let dice = dice.clone();
+    Dispatcher::new(plugins, options.settings(MEMORY_BUDGET), Arc::new(move || Jitter::new(dice.draw(|rng| rng.f64()))))
+}
+
+/// Plugins that have only routes.
+pub trait Routes: Send + Sync {
+    fn route(&self, topic: &str) -> Option<Route>;
+
+    fn digest(&self) -> Option<Arc<str>> {
+        None
+    }
+}
+
+/// Each plugin handles the topics that start with its name.
+impl Routes for Vec<Route> {
+    fn route(&self, topic: &str) -> Option<Route> {
+        self.iter().find(|route| topic.starts_with(&*route.plugin)).cloned()
+    }
+}
+
+pub struct Routed<R>(pub R);
+
+impl<R: Routes> Plugins for Routed<R> {
+    fn route(&self, topic: &str) -> Option<Route> {
+        self.0.route(topic)
+    }
+
+    fn count(&self) -> usize {
+        1
+    }
+
+    fn digest(&self, _: &str) -> Option<Arc<str>> {
+        self.0.digest()
+    }
+
+    fn dead_letter_topics(&self, _: &str) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn schedules(&self) -> Vec<Schedule> {
+        Vec::new()
+    }
+
+    fn routing(&self) -> Vec<Routing> {
+        Vec::new()
+    }
+
+    fn is_loading(&self) -> bool {
+        false
+    }
+
+    fn scaling(&self, plugin: &str) -> Option<Scaling> {
+        self.0.route(plugin)?.limits.scaling
+    }
+
+    fn statuses(&self) -> Vec<PluginStatus> {
+        Vec::new()
+    }
+}

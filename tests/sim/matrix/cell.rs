@@ -1,0 +1,141 @@
+//! The dimensions of the matrix, and the messages of one cell.
+
+use std::fmt;
+use std::time::Duration;
+
+use outboxd_core::{OnDead, Order};
+
+/// A target's name is its kind and its flags. "ra" sends `Retry-After`. "head" puts as many refused messages first. "hidden"
+/// tenants have no path or key of their own. With "unique", every message has its own key.
+const TARGETS: &str = "unlimited queues four second-ra second minute-ra minute lockout-ra lockout blip-ra third tenant-503 \
+    tenant-ra tenant-head-503 tenant-head-ra outage slower bucket second-ra-unique half-429 most tenant-hidden-ra \
+    tenant-hidden-head-ra chokes laggards second-ra-twice";
+
+pub const BATCH: usize = 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shape {
+    Plain,
+    /// 100 keys.
+    Ordered,
+    /// 20 keys with four slots each.
+    Limited,
+    /// The same, and each key has a server of its own.
+    Endpoints,
+    Batches,
+}
+
+pub const SHAPES: [Shape; 5] = [Shape::Plain, Shape::Ordered, Shape::Limited, Shape::Endpoints, Shape::Batches];
+
+#[derive(Clone, Copy, Debug)]
+pub struct Cell {
+    pub target: &'static str,
+    /// Seconds.
+    pub call: f64,
+    pub is_stream: bool,
+    pub relays: usize,
+    pub shape: Shape,
+    /// `limits.concurrency`.
+    pub slots: Option<usize>,
+    pub messages: usize,
+    pub seed: u64,
+}
+
+#[derive(Clone, Debug)]
+pub struct Message {
+    /// Seconds.
+    pub published: f64,
+    /// One of five. Some targets treat tenant 0 badly.
+    pub tenant: usize,
+    pub key: Option<usize>,
+}
+
+impl Cell {
+    /// A backlog of 1,000 calls of 200 ms on one relay.
+    pub const fn of(target: &'static str) -> Cell {
+        Cell {
+            target,
+            call: 0.2,
+            is_stream: false,
+            relays: 1,
+            shape: Shape::Plain,
+            slots: None,
+            messages: 1000,
+            seed: 1,
+        }
+    }
+
+    pub fn all() -> Vec<Cell> {
+        fn vary<T: Copy>(cells: Vec<Cell>, values: &[T], set: impl Fn(Cell, T) -> Cell + Copy) -> Vec<Cell> {
+            cells.into_iter().flat_map(|cell| values.iter().map(move |value| set(cell, *value))).collect()
+        }
+        let cells = TARGETS.split_whitespace().map(Cell::of).collect();
+        let cells = vary(cells, &SHAPES, |cell, shape| Cell { shape, ..cell });
+        let cells = vary(cells, &[(None, 1000), (Some(1), 100), (Some(2), 100)], |cell, (slots, messages)| Cell {
+            slots,
+            messages,
+            ..cell
+        });
+        let cells = vary(cells, &[0.02, 0.2, 2.0, 20.0, 60.0], |cell, call| Cell { call, ..cell });
+        let cells = vary(cells, &[false, true], |cell, is_stream| Cell { is_stream, ..cell });
+        vary(cells, &[1, 3], |cell, relays| Cell { relays, ..cell })
+    }
+
+    pub fn has(&self, word: &str) -> bool {
+        self.target.split('-').any(|part| part == word)
+    }
+
+    pub fn timeout(&self) -> Duration {
+        Duration::from_secs_f64((4.0 * self.call).max(13.0))
+    }
+
+    /// The slots of each relay, or those that it starts with.
+    pub fn first_slots(&self) -> usize {
+        self.slots.unwrap_or(if self.shape == Shape::Batches { 4 } else { 16 })
+    }
+
+    pub fn order(&self) -> Order {
+        match self.shape {
+            Shape::Plain | Shape::Batches => Order::None,
+            Shape::Ordered => Order::ByKey { on_dead: OnDead::Block },
+            Shape::Limited | Shape::Endpoints => Order::Limited { per_key: 4 },
+        }
+    }
+
+    /// A stream comes at 70% of what the target and one plain queue can take.
+    pub fn messages(&self) -> Vec<Message> {
+        let mut rng = fastrand::Rng::with_seed(self.seed);
+        let quota: f64 = if self.has("outage") {
+            3.0
+        } else if self.has("minute") {
+            5.0
+        } else {
+            7.0
+        };
+        let rate = quota.min(0.7 * self.first_slots().min(if self.has("four") { 4 } else { 16 }) as f64 / self.call);
+        let head = if self.has("head") { self.messages } else { 0 };
+        let mut published = 0.0;
+        let message = |number| {
+            let tenant = if number < head { 0 } else { rng.usize(..5) };
+            if self.is_stream && number >= head {
+                published -= (1.0 - rng.f64()).ln() / rate;
+            }
+            let key = match self.shape {
+                _ if self.has("unique") => Some(number),
+                Shape::Plain | Shape::Batches => None,
+                Shape::Ordered => Some(5 * rng.usize(..20) + tenant),
+                Shape::Limited | Shape::Endpoints => Some(5 * rng.usize(..4) + tenant),
+            };
+            Message { published, tenant, key }
+        };
+        (0..head + self.messages).map(message).collect()
+    }
+}
+
+impl fmt::Display for Cell {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let load = if self.is_stream { "stream" } else { "backlog" };
+        let slots = self.slots.map_or("auto".into(), |slots| format!("slots={slots}"));
+        write!(f, "{} {:?} {slots} {}s {load} x{}", self.target, self.shape, self.call, self.relays)
+    }
+}

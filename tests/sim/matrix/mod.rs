@@ -1,0 +1,98 @@
+//! Compares real relays, with the settings of a new project, with a plain queue: for each target, call duration, load, number of
+//! relays, shape of topic and number of slots.
+//!
+//! An ordinary run takes a sample. `OUTBOXD_MATRIX="four Ordered"` runs and prints the cells with all of these words, and an
+//! empty value every cell.
+
+mod cell;
+mod pacing;
+mod plain;
+mod plugin;
+mod shared_limits;
+mod target;
+
+use std::sync::Arc;
+
+use outboxd_base::plugins::Route;
+use outboxd_core::PAYLOAD_BYTES_MAX_DEFAULT;
+use outboxd_relay::delivery::Dispatcher;
+use outboxd_store::{MemoryStore, OnDelivered};
+use tokio_util::sync::CancellationToken;
+
+use self::cell::Cell;
+use self::target::{Figures, Target};
+use crate::assembly::{Routed, dispatcher, new_project, simulate};
+use crate::faults::Dice;
+
+const SAMPLE: usize = 12;
+
+/// The cells that are later than a plain queue, one per line, each with its figures.
+const KNOWN_LOSSES: &str = include_str!("losses.txt");
+
+fn store() -> Arc<MemoryStore> {
+    Arc::new(MemoryStore::new(PAYLOAD_BYTES_MAX_DEFAULT, OnDelivered::Delete))
+}
+
+fn process(routes: Vec<Route>, dice: &Dice) -> Arc<Dispatcher> {
+    dispatcher(Arc::new(Routed(routes)), &new_project(), dice)
+}
+
+/// Starts a relay, which runs until the token is cancelled.
+fn start(route: Route, store: &Arc<MemoryStore>, dice: &Dice) -> CancellationToken {
+    let relay = process(vec![route], dice).relay(store.clone(), None);
+    let shutdown = CancellationToken::new();
+    let token = shutdown.clone();
+    tokio::spawn(async move { relay.run(token).await });
+    shutdown
+}
+
+async fn run(cell: Cell) -> Figures {
+    let target = Arc::new(Target::new(cell));
+    let store = store();
+    let dice = Dice::new(cell.seed);
+    tokio::spawn(plugin::publish("shop", target.clone(), store.clone()));
+    for _ in 0..cell.relays {
+        start(plugin::route("shop", &target), &store, &dice);
+    }
+    target.figures().await
+}
+
+fn is_later(one: Figures, other: Figures) -> bool {
+    one.mean > 1.25 * other.mean + 5.0 || one.p99 > 1.5 * other.p99 + 10.0
+}
+
+#[test]
+fn messages_are_no_later_than_in_a_plain_queue() {
+    let mut cells = Cell::all();
+    fastrand::Rng::with_seed(1).shuffle(&mut cells);
+    match std::env::var("OUTBOXD_MATRIX") {
+        Ok(words) => {
+            cells.retain(|cell| words.split_whitespace().all(|word| cell.to_string().split(' ').any(|own| own == word)))
+        }
+        Err(_) => cells.truncate(SAMPLE),
+    }
+    assert!(!cells.is_empty(), "no cell has these words");
+    let mut new_losses = Vec::new();
+    for cell in cells {
+        let both = |seed| (simulate(plain::run(Cell { seed, ..cell })), simulate(run(Cell { seed, ..cell })));
+        let (plain, ours) = both(1);
+        // Backoff is random, so a cell is lost only if another seed agrees.
+        let is_lost = is_later(ours, plain) && (2..4).map(both).any(|(plain, ours)| is_later(ours, plain));
+        let verdict = if is_lost {
+            "lost"
+        } else if is_later(plain, ours) {
+            "won"
+        } else {
+            "even"
+        };
+        let line = format!(
+            "{cell}: {verdict}, mean {:.0}/{:.0} s, p99 {:.0}/{:.0} s, refusals {:.1}/{:.1}, holds {:.1}",
+            plain.mean, ours.mean, plain.p99, ours.p99, plain.refusals, ours.refusals, ours.holds
+        );
+        println!("{line}");
+        if is_lost && !KNOWN_LOSSES.contains(&format!("\n{cell}:")) {
+            new_losses.push(line);
+        }
+    }
+    assert!(new_losses.is_empty(), "{new_losses:#?}");
+}

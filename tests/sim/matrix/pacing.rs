@@ -1,0 +1,129 @@
+//! The goals of pacing, and what becomes of a message that is held back or throttled.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use outboxd_base::plugins::Route;
+use outboxd_core::RetryPolicy;
+use outboxd_store::{MemoryStore, OutboxAdmin, TopicStats};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::cell::{Cell, SHAPES, Shape};
+use super::plugin::{publish, route};
+use super::target::{Figures, Target};
+use super::{process, run, start, store};
+use crate::assembly::simulate;
+use crate::faults::Dice;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// With `OUTBOXD_MATRIX`, the figures are medians of five seeds.
+#[test]
+fn backlogs_meet_their_goals_for_lateness_and_refusals() {
+    let seeds = if std::env::var_os("OUTBOXD_MATRIX").is_some() { 5 } else { 1 };
+    let mut missed = Vec::new();
+    for (cell, p99_max, refusals_max) in [
+        (Cell { call: 60.0, ..Cell::of("unlimited") }, 750.0, 0.0),
+        (Cell::of("four"), 75.0, 0.4),
+        (Cell { relays: 3, ..Cell::of("second-ra") }, 130.0, 1.4),
+        (Cell::of("second-ra-unique"), 130.0, 1.4),
+        (Cell::of("minute-ra"), 250.0, 1.2),
+        (Cell { call: 20.0, ..Cell::of("blip-ra") }, 300.0, f64::MAX),
+        (Cell::of("third"), 25.0, f64::MAX),
+        (Cell::of("half-429"), 90.0, f64::MAX),
+        (Cell::of("tenant-head-503"), 10.0, f64::MAX),
+    ] {
+        let mut runs = Vec::from_iter((1..=seeds).map(|seed| simulate(run(Cell { seed, ..cell }))));
+        let mut median = |of: fn(&Figures) -> f64| {
+            runs.sort_by(|one, other| of(one).total_cmp(&of(other)));
+            of(&runs[runs.len() / 2])
+        };
+        let p99 = median(|run| run.p99);
+        let refusals = median(|run| run.refusals);
+        println!("{cell}: p99 {p99:.0} s, refusals {refusals:.2}, holds {:.2}", median(|run| run.holds));
+        missed.extend((p99 > p99_max || refusals > refusals_max).then_some(cell.target));
+    }
+    assert!(missed.is_empty(), "{missed:?}");
+}
+
+async fn backlog(cell: Cell) -> (Arc<Target>, Arc<MemoryStore>) {
+    let target = Arc::new(Target::new(cell));
+    let store = store();
+    publish("shop", target.clone(), store.clone()).await;
+    (target, store)
+}
+
+async fn stats(store: &MemoryStore) -> Option<TopicStats> {
+    store.stats().await.expect("memory never fails").pop()
+}
+
+fn with_one_attempt(target: &Arc<Target>) -> Route {
+    Route { policy: Arc::new(RetryPolicy { max_attempts: 1, ..RetryPolicy::default() }), ..route("shop", target) }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_waits_in_the_table_and_continues_after_a_restart() {
+    let (target, store) = backlog(Cell::of("second-ra")).await;
+    let first = start(route("shop", &target), &store, &Dice::new(1));
+    sleep(30 * SECOND).await;
+    assert!(stats(&store).await.unwrap().processing < 60);
+
+    first.cancel();
+    sleep(SECOND).await;
+    assert_eq!(stats(&store).await.unwrap().processing, 0);
+    start(route("shop", &target), &store, &Dice::new(2));
+
+    let figures = target.figures().await;
+    assert!(figures.p99 < 130.0 && figures.holds <= 3.0 && figures.refusals < 1.4, "{figures:?}");
+}
+
+#[test]
+fn a_throttled_call_uses_no_attempt_while_its_destination_accepts_others() {
+    for shape in SHAPES {
+        let figures = simulate(async {
+            let (target, store) = backlog(Cell { shape, call: 0.1, messages: 250, ..Cell::of("bucket-ra") }).await;
+            start(with_one_attempt(&target), &store, &Dice::new(1));
+            let figures = target.figures().await;
+            assert_eq!(target.state().lateness.len(), 250, "{shape:?}");
+            figures
+        });
+
+        assert!(figures.refusals > 0.0, "{shape:?}");
+    }
+}
+
+#[test]
+fn a_message_that_is_always_refused_gets_at_most_ten_repeats_and_none_after_a_bare_503() {
+    for (name, calls) in [("tenant-hidden-ra", 2..=11), ("tenant-hidden-503", 1..=1)] {
+        simulate(async {
+            let (target, store) = backlog(Cell { messages: 50, ..Cell::of(name) }).await;
+            start(with_one_attempt(&target), &store, &Dice::new(1));
+            sleep(3600 * SECOND).await;
+
+            let bad = (0..50).filter(|number| target.is_bad(*number)).count();
+            assert_eq!(stats(&store).await.unwrap().dead as usize, bad, "{name}");
+            assert!(calls.contains(&(target.state().requests.len() - (50 - bad)).div_ceil(bad)), "{name}");
+        });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_run_waits_for_the_messages_that_it_has_held_back() {
+    let (target, store) = backlog(Cell { messages: 400, ..Cell::of("second-ra") }).await;
+    let relay = process(vec![route("shop", &target)], &Dice::new(1)).relay(store, None);
+
+    relay.run_once(CancellationToken::new()).await.unwrap();
+
+    let state = target.state();
+    assert!(state.holds > 400 && state.lateness.len() > 380, "{} were delivered", state.lateness.len());
+}
+
+#[test]
+fn an_ordered_key_resumes_within_half_of_its_outage() {
+    for seed in 0..5 {
+        let figures = simulate(run(Cell { shape: Shape::Ordered, messages: 1, seed, ..Cell::of("outage") }));
+
+        assert!(figures.p99 <= 1.5 * 240.0, "seed {seed}: {figures:?}");
+    }
+}

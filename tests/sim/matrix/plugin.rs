@@ -1,0 +1,158 @@
+//! Stands in for the sandbox and the HTTP client. It uses the real pacing of a call.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use outboxd_base::plugins::pacing::CallPacing;
+use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler, PluginLimits, Route, Scaling};
+use outboxd_core::failure::{Dependency, Previous};
+use outboxd_core::pacing::{Destination, Reply};
+use outboxd_core::{Admission, BatchLimits, Claim, Outcome, RetryPolicy, Target as Health};
+use outboxd_store::{MemoryMessage, MemoryStore};
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::{sleep, sleep_until};
+
+use super::cell::{BATCH, Shape};
+use super::target::{PROMPT, Response, Target};
+
+/// The time to claim a message and start an instance.
+const START: Duration = Duration::from_millis(2);
+const BATCH_WAIT: Duration = Duration::from_millis(10);
+
+struct Plugin {
+    target: Arc<Target>,
+    /// The messages that wait for a batch: first attempts, and retries.
+    collected: [Mutex<Vec<Member>>; 2],
+    batch_calls: Semaphore,
+}
+
+type Member = (usize, oneshot::Sender<CallResult>);
+
+/// Returns the plugin `name` of one relay.
+pub fn route(name: &str, target: &Arc<Target>) -> Route {
+    let cell = target.cell;
+    let batch =
+        (cell.shape == Shape::Batches).then_some(BatchLimits { count: BATCH, bytes: 1 << 20, wait: BATCH_WAIT });
+    let scaling = Scaling { deadline: cell.timeout() + Duration::from_secs(2), instance_bytes: 1 << 20 };
+    let scaling = (cell.slots.is_none() && batch.is_none()).then_some(scaling);
+    let batch_calls = Semaphore::new(cell.first_slots());
+    Route {
+        plugin: name.into(),
+        handler: Arc::new(Plugin { target: target.clone(), collected: Default::default(), batch_calls }),
+        policy: Arc::new(RetryPolicy::default()),
+        limits: PluginLimits { concurrency: cell.first_slots(), scaling, batch, ..PluginLimits::default() },
+        order: cell.order(),
+        spacing: Duration::ZERO,
+        admission: Admission::Open,
+    }
+}
+
+/// Publishes each of the target's messages on time, for the plugin `name`.
+pub async fn publish(name: &'static str, target: Arc<Target>, store: Arc<MemoryStore>) {
+    let topic = if target.cell.shape == Shape::Endpoints { outboxd_core::endpoint_topic(name) } else { name.into() };
+    for (number, message) in target.messages.iter().enumerate() {
+        if message.published > 0.0 {
+            sleep_until(target.started + Duration::from_secs_f64(message.published)).await;
+        }
+        let key = message.key.map(|key| key.to_string());
+        store.put(MemoryMessage {
+            topic: topic.clone(),
+            key,
+            payload: number.to_string().into(),
+            ..MemoryMessage::default()
+        });
+    }
+}
+
+#[async_trait]
+impl Handler for Plugin {
+    async fn attempt(&self, claim: &Arc<Claim>, previous: &Previous, call: CallControl) -> CallResult {
+        let number = String::from_utf8_lossy(claim.message.payload.as_bytes()).parse().expect("a number");
+        let pacing = call.pacing.as_ref().expect("a new project is paced");
+        if self.target.cell.shape != Shape::Batches {
+            return self.call(&[number], claim.message.key.as_deref(), pacing).await;
+        }
+        let collected = || self.collected[usize::from(previous.past.is_retry)].lock().expect("not poisoned");
+        let (respond, mut response) = oneshot::channel();
+        collected().push((number, respond));
+        sleep(BATCH_WAIT).await;
+        loop {
+            let _slot = tokio::select! {
+                biased;
+                result = &mut response => return result.expect("a response"),
+                slot = self.batch_calls.acquire(), if collected().iter().any(|(own, _)| *own == number) => slot,
+            };
+            if !collected().iter().any(|(own, _)| *own == number) {
+                continue;
+            }
+            let count = collected().len().min(BATCH);
+            let (numbers, senders): (Vec<_>, Vec<_>) = collected().drain(..count).unzip();
+            let result =
+                match futures::future::OptionFuture::from(call.batch_gate.as_ref().map(|gate| gate.enter())).await {
+                    Some(Err(outcome)) => Handled::new(outcome).into(),
+                    _permit => self.call(&numbers, None, &pacing.for_batch()).await,
+                };
+            for (number, respond) in numbers.into_iter().zip(senders) {
+                let mut result = result.clone();
+                if self.target.is_bad(number) && result.handled.outcome == Outcome::Success {
+                    result.handled.outcome = retry();
+                }
+                respond.send(result).ok();
+            }
+        }
+    }
+
+    fn threads(&self) -> Option<tokio::runtime::Handle> {
+        None
+    }
+}
+
+impl Plugin {
+    async fn call(&self, numbers: &[usize], key: Option<&str>, pacing: &CallPacing) -> CallResult {
+        let cell = &self.target.cell;
+        let has_own_path = cell.has("tenant") && !cell.has("hidden") && cell.shape != Shape::Batches;
+        let path = if has_own_path { self.target.messages[numbers[0]].tenant.to_string() } else { String::new() };
+        let (server, to) = match key.filter(|_| cell.shape == Shape::Endpoints).map(Dependency::endpoint) {
+            Some(endpoint) => (endpoint, Destination::endpoint(endpoint)),
+            None => (Dependency::origin(&"api"), Destination::new(Dependency::origin(&"api"), None, &path, key)),
+        };
+        let patience = cell.timeout() / 2;
+        let send = async {
+            sleep(START).await;
+            if cell.has("twice") {
+                let first = pacing
+                    .begin(Destination::new(Dependency::origin(&"crm"), None, "", key), true, false, patience)
+                    .await;
+                sleep(PROMPT).await;
+                pacing.end(first, Reply::Accepted);
+            }
+            let request = pacing.begin(to, true, false, patience).await;
+            let response = self.target.request(numbers).await;
+            pacing.end(
+                request,
+                response.status.map_or(Reply::Other, |status| Reply::of_http(status, response.retry_after.is_some())),
+            );
+            response
+        };
+        let Response { status, retry_after } = tokio::select! {
+            biased;
+            response = send => response,
+            () = pacing.held_back() => {
+                self.target.state().holds += 1;
+                Response { status: None, retry_after: None }
+            }
+        };
+        let target = retry_after
+            .map_or(if matches!(status, Some(..500)) { Health::Answered } else { Health::Failed }, Health::AsksForRest);
+        let outcome = if status == Some(200) { Outcome::Success } else { retry() };
+        let handled = Handled { http_status: status, target, retry_after, ..Handled::new(outcome) };
+        let mut result = CallResult { paced: pacing.finish(false), ..handled.into() };
+        result.contacts.add(server);
+        result
+    }
+}
+
+fn retry() -> Outcome {
+    Outcome::Retry { error: "refused".into(), after: None }
+}

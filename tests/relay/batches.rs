@@ -93,31 +93,41 @@ fn a_batch_has_one_message_of_each_ordered_key() {
 #[test]
 fn a_message_that_breaks_its_batch_dies_alone_and_does_not_park_the_plugin() {
     let (stage, receiver) = (Stage::sqlite(), Receiver::start());
-    receiver.answer(|request| match &rows(request)[..] {
-        rows if rows.iter().any(|row| row["do"] == "hang") => Answer::status(200).after(FOREVER),
-        _ => Answer::status(200),
-    });
     let limits = "limits = { cpu = \"200ms\", deadline = \"3s\" }\nretry.max_attempts = 1";
     install(&stage, &receiver, &format!("batch = {{ count = 8, wait = \"1s\" }}\n{limits}"));
     // The first call of all fails, and so do three neighbours.
     let first = publish(&stage, 8, &[(0, "throw"), (1, "throw"), (2, "miscount"), (7, "spin")]);
     let relay = stage.relay();
     assert_delivered_at_first_attempt(&stage, 4);
-    let second = publish(&stage, 2, &[(0, "hang")]);
-
-    assert_delivered_at_first_attempt(&stage, 5);
 
     for (id, words) in [
         (&first[0], "a bad row"),
         (&first[2], "2 outcomes for a batch of 1"),
         // On a busy machine, the deadline ends before the CPU budget.
         (&first[7], "(limits."),
-        (&second[0], "the request timed out"),
     ] {
         let dead = stage.wait_until(id, "dead");
         assert!(dead["last_error"].to_string().contains(words), "{dead:#}");
     }
     assert!(!relay.log().contains("parked"), "{}", relay.log());
+}
+
+#[test]
+fn a_batch_that_times_out_uses_an_attempt_and_is_retried_in_smaller_ones() {
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
+    receiver.answer(|request| match rows(request).iter().any(|row| row["do"] == "hang") {
+        true => Answer::status(200).after(FOREVER),
+        false => Answer::status(200),
+    });
+    install(&stage, &receiver, "batch = { count = 4, wait = \"2s\" }\nlimits.deadline = \"3s\"");
+    let ids = publish(&stage, 4, &[(0, "hang")]);
+    let _relay = stage.relay();
+
+    stage.wait_until_delivered(3);
+
+    assert_eq!(stage.show(&ids[1])["attempts"], 2);
+    assert_eq!(sizes(&receiver)[..4], [4, 1, 1, 1]);
 }
 
 #[test]

@@ -37,6 +37,7 @@ mod operations;
 mod outbox_commands;
 mod outcomes;
 mod oversize;
+mod pacing;
 mod plugin_folder;
 mod plugin_list;
 mod production;

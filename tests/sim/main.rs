@@ -12,6 +12,7 @@ mod beside;
 mod concurrency;
 mod due_bounds;
 mod effects;
+mod embedded;
 mod faults;
 mod ledger;
 mod liveness;

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use outboxd_core::failure::{Dependency, Past, Pick, Sleeper, Wait};
+use outboxd_core::failure::{Carryover, Dependency, Past, Pick, Sleeper, Wait};
 use outboxd_core::{
     Claim, Draft, KEY_FAILURES_MAX, Lane, LeaseStatus, MessageId, Order, Reason, Rest, Settlement, State, Transition,
 };
+use outboxd_store::delivery::{self, Waiting};
 use outboxd_store::{ClaimTerms, Note, Notes, OutboxRetries, Selection, SleeperPage};
 
 use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, ids, on_every_store, retry, settlement};
@@ -16,6 +17,8 @@ on_every_store! {
     a_claim_of_first_attempts_passes_any_number_of_due_retries
     a_claim_returns_what_the_last_result_noted
     sleepers_are_read_in_pages_and_woken_once
+    repeated_holds_share_one_history_entry_and_are_found_behind_delayed_messages
+    a_throttled_repeat_pauses_its_ordered_key
     a_delay_that_an_operator_set_is_not_a_wait
     a_failed_message_that_is_released_frees_its_limited_key
     held_retries_leave_half_of_a_keys_slots_to_first_attempts
@@ -136,6 +139,53 @@ async fn sleepers_are_read_in_pages_and_woken_once(store: TestStore) {
     assert_eq!(ids(&claims), published[1..3]);
     store.put_to_sleep(&claims[0], retry(5 * MINUTE)).await;
     assert_eq!(store.retries().wake(TOPIC, &woken).await.unwrap(), 0, "one has moved, and one is in flight");
+}
+
+async fn release_carrying(store: &TestStore, released: Settlement, carryover: Carryover) {
+    let Transition::Released { after, .. } = released.transition else { panic!() };
+    let wait = Some(Wait { delay_ms: after.as_millis() as u64, ..Wait::default() });
+    let notes = [(released.id, delivery::Note { wait, carryover, ..delivery::Note::default() })].into();
+    outboxd_store::adapt(store.outbox.clone()).release(&[released], &notes).await.unwrap();
+}
+
+async fn repeated_holds_share_one_history_entry_and_are_found_behind_delayed_messages(store: TestStore) {
+    let relay = outboxd_store::adapt(store.outbox.clone());
+    let id = store.publish_one(draft(TOPIC)).await;
+    store.publish(vec![draft(TOPIC).delay(20 * MINUTE); 2600]).await;
+    let carryover = Carryover { held_back: true, throttled: 3, batch_max: None };
+    store.release_one(&store.claim_one().await, Duration::ZERO).await;
+    for after in [Duration::ZERO, Duration::ZERO, 30 * MINUTE] {
+        let held_back = Transition::Released { after, reason: Reason::Overload, error: "held back".into() };
+        release_carrying(&store, settlement(&store.claim_one().await, held_back), carryover).await;
+    }
+
+    let bounds = SleeperPage { topic: TOPIC, after: None, within: 60 * MINUTE, limit: 10 };
+    let mut page = relay.waiting(Waiting::HeldBack, bounds).await.unwrap();
+    if page.next.is_some() {
+        page = relay.waiting(Waiting::HeldBack, SleeperPage { after: page.next, ..bounds }).await.unwrap();
+    }
+
+    assert_eq!((sleeping(&page.messages), page.next), (vec![id], None));
+    assert_eq!(sleeping(&store.sleepers(None, 10).await), [id]);
+    assert_eq!(store.admin.show(id).await.unwrap().unwrap().history.len(), 2);
+    relay.wake(TOPIC, &[page.messages[0].position]).await.unwrap();
+    let terms = ClaimTerms { lease: LEASE, lapses_max: LAPSES_MAX, pick: Pick::FirstAttempts };
+    assert_eq!(relay.claim(&[Lane::new(TOPIC, 1, Order::None)], terms).await.unwrap().claims[0].1.carryover, carryover);
+}
+
+async fn a_throttled_repeat_pauses_its_ordered_key(store: TestStore) {
+    let published = store.publish_keyed(&["a", "a"]).await;
+    let claim = store.claim_picking(Pick::OLDEST, 4, BLOCK).await.0.remove(0);
+    let rest =
+        Rest { time: 10 * MINUTE, cause: Some(outboxd_core::RestCause::RetryAfter), failures: Some(KEY_FAILURES_MAX) };
+
+    let repeat = Settlement { rest, ..settlement(&claim, released(10 * MINUTE)) };
+    release_carrying(&store, repeat, Carryover { throttled: 1, ..Carryover::default() }).await;
+
+    assert_eq!(store.admin.key_wait(TOPIC, "a").await.unwrap().pause.unwrap().0, "retry-after");
+    store.age(11 * MINUTE).await;
+    let again = store.claim_picking(Pick::OLDEST, 4, BLOCK).await.0;
+    assert_eq!((ids(&again), again[0].attempt.0), (published[..1].to_vec(), 1));
 }
 
 async fn a_delay_that_an_operator_set_is_not_a_wait(store: TestStore) {

@@ -98,7 +98,9 @@ impl Ledger {
                 index = 0;
             }
             let taken = self.others(index).map(|entry| entry.slots).fold(0, usize::saturating_add);
-            self.fair_share(index, concurrency, now_us).min(concurrency.saturating_sub(taken))
+            let share = self.fair_share(index, concurrency, now_us);
+            let share = if limit.rate.is_some() { self.concentrated_share(index, concurrency, now_us) } else { share };
+            share.min(concurrency.saturating_sub(taken))
         });
         let own = &mut self.relays[index];
         own.slots = slots.min(wanted.slots).max(wanted.running);
@@ -116,6 +118,19 @@ impl Ledger {
         let wanted = |entry: &Entry| if entry.is_silent(now_us) { entry.slots } else { entry.wanted_slots };
         let round = |round| (0..self.relays.len()).filter(move |other| wanted(&self.relays[*other]) > round);
         (0..self.relays[index].wanted_slots).flat_map(round).take(concurrency).filter(|dealt| *dealt == index).count()
+    }
+
+    /// Pools the fair shares of the relays with the same plugins, and serves the first one first. A relay's start times follow
+    /// each other at the full rate, which a fifth of the slots couldn't keep up with.
+    fn concentrated_share(&self, index: usize, concurrency: usize, now_us: i64) -> usize {
+        let is_peer = |other: &usize| {
+            self.relays[*other].plugins == self.relays[index].plugins && !self.relays[*other].is_silent(now_us)
+        };
+        let pool: usize =
+            (0..self.relays.len()).filter(is_peer).map(|peer| self.fair_share(peer, concurrency, now_us)).sum();
+        let left =
+            (0..index).filter(is_peer).fold(pool, |left, peer| left.saturating_sub(self.relays[peer].wanted_slots));
+        left.min(self.relays[index].wanted_slots)
     }
 
     /// Returns whether a relay gets no slot, although no relay with one does its work.

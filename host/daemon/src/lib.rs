@@ -3,6 +3,7 @@
 
 mod admin_server;
 mod compat;
+mod deadlines;
 mod delivery;
 mod discovery;
 mod environment;
@@ -137,6 +138,9 @@ impl Daemon {
         }
         let plugins = delivery.plugins.clone();
         tasks.start(|end| async move { plugins.watch(end).await });
+        tasks.start(|end| {
+            deadlines::warn_until(delivery.plugins.clone(), delivery.loading.clone(), config.relay.grace, end)
+        });
         tasks.start(|end| metrics::upkeep_until(metrics, end));
         tasks.start(|end| outboxd_relay::metrics::export_limits_until(delivery.dispatcher.clone(), end));
         let announcement = announcement(&config);

@@ -13,7 +13,7 @@ fn deliver(max_attempts: u32, answer: fn(&Received) -> Answer) -> (Stage, Receiv
     let (stage, receiver) = (Stage::sqlite(), Receiver::start());
     receiver.answer(answer);
     let retry = format!("retry = {{ max_attempts = {max_attempts}, base = \"10ms\", jitter = 0.0 }}");
-    install(&stage, &receiver, &format!("batch = {{ count = {MESSAGES}, wait = \"10s\" }}\n{retry}"));
+    install(&stage, &receiver, &format!("batch = {{ count = {MESSAGES}, wait = \"2s\" }}\n{retry}"));
     let ids = publish(&stage, MESSAGES, &Vec::from_iter((0..MESSAGES).map(|n| (n, "together"))));
     let _relay = stage.relay();
     assert!(wait_for(PATIENCE, || listed(&stage, "dead").len() + listed(&stage, "delivered").len() == MESSAGES));
@@ -27,20 +27,40 @@ fn a_message_that_makes_the_target_reject_each_batch_dies_alone() {
         false => Answer::status(200),
     };
 
-    let (stage, receiver, ids) = deliver(2, rejects_one);
+    let (stage, receiver, ids) = deliver(1, rejects_one);
 
     assert_eq!(stage.show(&ids[42])["last_error"], "HTTP 400");
     assert_eq!(listed(&stage, "delivered").len(), MESSAGES - 1);
-    assert_eq!(sizes(&receiver)[..3], [MESSAGES, MESSAGES, MESSAGES / 2]);
+    assert_eq!(sizes(&receiver)[..2], [MESSAGES, MESSAGES / 2]);
 }
 
 #[test]
-fn an_outage_ends_the_search_early_and_each_message_keeps_its_error() {
+fn a_batch_that_may_have_had_an_effect_is_not_sent_again_within_its_attempt() {
     let (stage, receiver, _) = deliver(1, |_| Answer::status(500));
 
     let dead = listed(&stage, "dead");
     assert_eq!(dead.iter().filter(|message| message["last_error"] == "HTTP 500").count(), MESSAGES);
-    assert!((2..MESSAGES / 2).contains(&receiver.count()), "{:?}", sizes(&receiver));
+    assert_eq!(sizes(&receiver), [MESSAGES]);
+}
+
+#[test]
+fn such_batches_shrink_until_a_final_attempt_runs_alone() {
+    let fails_on_one =
+        |request: &Received| Answer::status(if rows(request).iter().any(|row| row["n"] == 42) { 500 } else { 200 });
+
+    let (stage, receiver, _) = deliver(3, fails_on_one);
+
+    assert_eq!(listed(&stage, "dead").len(), 1);
+    let with_it = receiver
+        .received()
+        .into_iter()
+        .map(|request| rows(&request))
+        .filter(|rows| rows.iter().any(|row| row["n"] == 42));
+    assert!(
+        matches!(Vec::from_iter(with_it.map(|rows| rows.len()))[..], [MESSAGES, 1..=8, 1]),
+        "{:?}",
+        sizes(&receiver)
+    );
 }
 
 #[test]

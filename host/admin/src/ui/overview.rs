@@ -51,7 +51,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         (brokers::section(&brokers))
         section aria-labelledby="plugins" {
             div.head { h2 #plugins { "Plugins on this relay" } a.button href=(url("/try")) { "Try a plugin…" } }
-            div #live-plugins data-live { (orphans) (plugins::list(&loaded, &admin.handlers.concurrency())) }
+            div #live-plugins data-live { (orphans) (plugins::list(&loaded, &plugins::statuses(&admin))) }
         }
     };
     Ok(Page::new("Overview", body))

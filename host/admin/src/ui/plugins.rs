@@ -1,7 +1,8 @@
 //! The plugins on the overview.
 
 use maud::{Markup, html};
-use outboxd_base::handler::PluginConcurrency;
+use outboxd_base::handler::adapt;
+use outboxd_base::plugins::{Account, PluginConcurrency, PluginStatus};
 use outboxd_base::times::relative;
 use outboxd_core::concurrency::Restraint;
 use outboxd_plugin::PluginInfo;
@@ -19,8 +20,21 @@ fn reaches(plugin: &PluginInfo) -> String {
     if grants.is_empty() { "nothing".into() } else { grants.join(", ") }
 }
 
+pub fn statuses(admin: &crate::Admin) -> Vec<PluginStatus> {
+    adapt(admin.handlers.clone()).statuses()
+}
+
+/// Names the shared limit that a plugin's messages wait for, as the end of a sentence.
+pub fn shared_limit(status: &PluginStatus) -> Option<Markup> {
+    let Some(Account::Shared { name, problem }) = &status.waits_for else { return None };
+    Some(html! {
+        "shared limit " code { (text(name, 100)) }
+        @if let Some(problem) = problem { ", which is unavailable: " span.error { (text(problem, 1000)) } } @else { "." }
+    })
+}
+
 /// Shows one short row for each plugin. Only errors, canaries and limits add lines.
-pub fn list(plugins: &[PluginInfo], limits: &[PluginConcurrency]) -> Markup {
+pub fn list(plugins: &[PluginInfo], limits: &[PluginStatus]) -> Markup {
     let limit = |plugin: &PluginInfo| limits.iter().find(|limit| *limit.plugin == plugin.name);
     html! {
         @if plugins.is_empty() {
@@ -49,7 +63,7 @@ fn concurrency(PluginConcurrency { limit, is_automatic, restraint, .. }: &Plugin
     Some(format!("{} at once: {why}.", counted(*limit as u64, "call")))
 }
 
-fn row(plugin: &PluginInfo, limit: Option<&PluginConcurrency>) -> Markup {
+fn row(plugin: &PluginInfo, status: Option<&PluginStatus>) -> Markup {
     let state = if plugin.state == "bad" { "rejected" } else { plugin.state };
     html! {
         li {
@@ -61,7 +75,11 @@ fn row(plugin: &PluginInfo, limit: Option<&PluginConcurrency>) -> Markup {
                 } @else {
                     span.hint { (text(&plugin.topics.join(", "), 1000)) " · can reach " (text(&reaches(plugin), 1000)) }
                 }
-                @if let Some(limit) = limit.and_then(concurrency) { p.hint { (limit) } }
+                @if let Some(limit) = status.and_then(|status| concurrency(status.concurrency.as_ref()?)) { p.hint { (limit) } }
+                @if let Some(status) = status.filter(|status| status.paced_destinations > 0) {
+                    p.hint { "Requests are paced for " (counted(status.paced_destinations as u64, "destination")) " that refused some." }
+                }
+                @if let Some(limit) = status.and_then(shared_limit) { p.hint { "Messages wait for its " (limit) } }
                 @if let Some(canary) = &plugin.canary {
                     p.hint { "Canary " (version(&canary.digest)) ": " (calls(canary.calls, canary.faults)) }
                 }

@@ -10,6 +10,7 @@ use outboxd_store::{MessageDetail, StoreError};
 
 use super::context::url;
 use super::layout::{link, moment, text};
+use super::plugins;
 use crate::Admin;
 use crate::operations::story::{is_redriven_before, is_replayed_before};
 
@@ -33,6 +34,12 @@ pub async fn of(admin: &Admin, id: MessageId, message: &MessageDetail) -> Result
     if admin.store.statuses(&[id]).await?.iter().any(|status| !status.is_due) {
         waits.push(of_delay(message));
     }
+    let status = plugins::statuses(admin)
+        .into_iter()
+        .find(|status| route.as_ref().is_some_and(|route| route.plugin == status.plugin));
+    if let Some(limit) = status.as_ref().and_then(plugins::shared_limit).filter(|_| waits.is_empty()) {
+        waits.push(html! { "Its plugin's " (limit) });
+    }
     if waits.is_empty() {
         let has_rate = route.as_ref().is_some_and(|route| route.rate.is_some());
         waits.push(html! { "A free slot of its plugin" @if has_rate { ", within the plugin's rate limit" } "." });
@@ -52,6 +59,8 @@ fn of_delay(message: &MessageDetail) -> Markup {
     html! {
         @if is_redriven_before(message, now) || is_replayed_before(message, now) {
             "Its place in a redrive or replay. It is due " (due) "."
+        } @else if summary.last_error.as_deref() == Some(outboxd_core::failure::HELD_BACK) {
+            "Its turn at a destination that is refusing requests. That uses no attempt. It is due " (due) " at the latest."
         } @else if let Some(reason) = &summary.reason {
             "Its retry after a failure with reason " code { (text(reason, 100)) } ". It is due " (due) " at the latest."
         } @else {

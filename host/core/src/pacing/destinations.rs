@@ -84,7 +84,17 @@ impl Paces {
         let has_many = origin.had_many || origin.requests.len() >= PACES_PER_ORIGIN as usize;
         let is_paced = || self.paces.get(&to.exact).is_some_and(|pace| pace.is_active(now));
         let is_frequent = count >= PACES_PER_ORIGIN && (count * PACES_PER_ORIGIN >= origin.total || is_paced());
-        if has_many && !is_frequent { to.origin } else { to.exact }
+        if has_many && !is_frequent {
+            return to.origin;
+        }
+        if has_many
+            && !is_paced()
+            && let Some(accepted_at) = self.paces.get(&to.origin).and_then(|shared| shared.accepted_at)
+        {
+            // Its earlier requests were counted there.
+            self.paces.entry(to.exact).or_insert_with(|| Pace::new(now)).accepted_at.get_or_insert(accepted_at);
+        }
+        to.exact
     }
 
     /// Takes a turn for a request that starts `at` this time. `slots` is the plugin's concurrency.

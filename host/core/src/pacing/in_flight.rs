@@ -56,9 +56,13 @@ impl InFlight {
             return;
         }
         self.requests.range_mut(index..).for_each(|(_, beside)| *beside = beside.saturating_sub(1));
-        let usually_accepts_more =
-            2 * self.accepted.iter().filter(|count| **count > beside).count() > self.accepted.len();
-        if usually_accepts_more {
+        let mut accepted = Vec::from(self.accepted.clone());
+        accepted.sort_unstable();
+        let usual = accepted.get(accepted.len() / 2).copied().unwrap_or(0);
+        // A later request may have overtaken it.
+        let overtaken = usize::from(index < self.requests.len() && beside < usual);
+        let beside = beside + overtaken;
+        if beside < usual {
             self.cap = None;
             self.disproved_at = Some(now);
         } else if beside > 0 && self.disproved_at.is_none_or(|at| now > at + FORGET) {

@@ -98,10 +98,11 @@ impl CallEgress {
         self.effects.load(Ordering::Relaxed) > 0 || self.may_have_used_tcp()
     }
 
-    /// Returns whether the call sent nothing, or only what its target rejected as invalid.
+    /// Returns how many writes may have had an effect, since their target didn't reject them as invalid. `None` if unknown.
     #[doc(hidden)]
-    pub fn is_repeatable(&self) -> bool {
-        self.effects.load(Ordering::Relaxed) <= self.rejected.load(Ordering::Relaxed) && !self.may_have_used_tcp()
+    pub fn writes(&self) -> Option<usize> {
+        let writes = self.effects.load(Ordering::Relaxed).saturating_sub(self.rejected.load(Ordering::Relaxed));
+        (!self.may_have_used_tcp()).then_some(writes as usize)
     }
 
     pub(crate) fn may_have_used_tcp(&self) -> bool {

@@ -47,7 +47,7 @@ impl Waits {
             between_bytes: part(between_bytes),
             until: total.map(|_| Instant::now() + part(None)),
             receipt_until: ends - margin / 2,
-            upload_until: ends - margin / 10,
+            upload_until: ends - (deadline / 30).min(margin / 4),
         }
     }
 

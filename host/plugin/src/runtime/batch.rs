@@ -32,7 +32,7 @@ pub(crate) struct BatchReport {
     /// Whether one message, or the size of the batch, may have caused the failures of the others: the call did not
     /// return, the host refused it something, or a request timed out.
     pub(crate) needs_split: bool,
-    /// Whether it sent nothing, or its target or handler rejected it as invalid.
+    /// Whether the failed messages were not sent, or the target or the handler rejected them as invalid.
     pub(crate) is_repeatable: bool,
 }
 
@@ -162,7 +162,10 @@ async fn call(
     let state = instance.store.data();
     let egress = &state.call.egress;
     let (has_answered, was_refused) = (answers.is_some(), egress.has_refused());
-    let is_repeatable = is_rejected || egress.is_repeatable();
+    let delivered = answers.iter().flatten().filter(|answer| answer.is_ok()).count();
+    // A handler with a request per message may have run out of its budget before it sent the others.
+    let is_repeatable =
+        is_rejected || egress.writes().is_some_and(|writes| writes == 0 || (was_refused && writes == delivered));
     let (each, needs_split) = match answers {
         Some(answers) => {
             let seen = observe(state, false, allowed);

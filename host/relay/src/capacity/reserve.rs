@@ -3,6 +3,7 @@
 //! Each idle plugin keeps one of the relay's slots, so that another's hung calls cannot starve it. Lanes name topics, never
 //! patterns, because `due_topics.sql` skips from topic to topic in the index.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -106,7 +107,7 @@ impl<M> Capacity<M> {
         &mut self,
         outbox: OutboxId,
         is_alone: bool,
-        mut due: Vec<Demand>,
+        due: Vec<Demand>,
         calls_max: usize,
         reach: Reach,
         now: Instant,
@@ -118,7 +119,10 @@ impl<M> Capacity<M> {
             let members = due.iter().filter(|demand| demand.limits.shared.as_ref() == Some(name));
             shared.set_due(outbox, members.map(|demand| &demand.plugin), now);
         }
-        due.sort_by_key(|demand| Some(self.shared.get(demand.limits.shared.as_ref()?)?.turn_of(&demand.plugin)));
+        // Of those in a shared limit that have not had a turn, the newest goes first: the oldest is the backlog.
+        let turn = |demand: &Demand| Some(self.shared.get(demand.limits.shared.as_ref()?)?.turn_of(&demand.plugin));
+        let mut due = Vec::from_iter(due.into_iter().enumerate());
+        due.sort_by_key(|(age, demand)| turn(demand).map(|turn| (turn, Reverse(*age))));
 
         let plugins = || self.plugins.values();
         let used: usize = plugins().map(|plugin| plugin.calls_for(plugin.messages())).sum();
@@ -132,7 +136,7 @@ impl<M> Capacity<M> {
         let mut idle_plugins =
             self.plugin_count.saturating_sub(plugins().filter(|plugin| plugin.messages() > 0).count());
         let mut plan = Plan::default();
-        for Demand { plugin: name, limits, topics } in due {
+        for (_, Demand { plugin: name, limits, topics }) in due {
             let shared_usage = limits.shared.as_ref().map(|shared| self.shared_usage(shared)).unwrap_or_default();
             let Some(plugin) = self.plugins.get_mut(&name) else { continue };
             let messages = plugin.messages();

@@ -25,7 +25,7 @@ pub struct SharedAccount {
     /// When each of its start times can be used, soonest first.
     starts: VecDeque<Range<Instant>>,
     demand: BTreeMap<(OutboxId, Arc<str>), Demand>,
-    /// When each plugin last claimed, as a count of claims.
+    /// When each plugin with due messages last claimed, as a count of claims.
     turns: BTreeMap<Arc<str>, u64>,
     /// How many start times it asks for. One that lapses is lost to every relay, so this grows only with a backlog.
     appetite: usize,
@@ -102,6 +102,7 @@ impl SharedAccount {
     pub fn set_due<'a>(&mut self, outbox: OutboxId, plugins: impl Iterator<Item = &'a Arc<str>>, now: Instant) {
         self.demand.retain(|(of, _), demand| *of != outbox && now < demand.at + DEMAND_LASTS);
         self.demand.extend(plugins.map(|plugin| ((outbox, plugin.clone()), Demand { at: now, is_refused: true })));
+        self.turns.retain(|plugin, _| self.demand.keys().any(|(_, due)| due == plugin));
         self.period.ran_dry |= self.demand.is_empty();
     }
 
@@ -155,7 +156,12 @@ impl SharedAccount {
         }
         Wanted {
             running: usage.running,
-            slots: if wants_more { (2 * calls).max(1) } else { calls },
+            slots: match is_waiting {
+                true if calls >= self.slots && !ran_dry => (2 * calls).max(1),
+                true => calls + 1,
+                false if self.has_demand() => calls,
+                false => usage.running,
+            },
             starts: if wants_more { self.appetite.max(1).saturating_sub(self.starts.len()) } else { 0 },
             is_moving: started > 0,
             plugins: plugins.into_iter().collect(),

@@ -36,7 +36,7 @@ pub async fn show(
         activity.add(Activity::new(&admin.recent.tallying.of_this_relay(period), period, &[], false));
     }
     let (loaded, brokers) = ((fleet.plugins)(), fleet.brokers.list());
-    let limits = selection.opened().next().map(|(_, admin)| admin.handlers.concurrency()).unwrap_or_default();
+    let limits = selection.opened().next().map(|(_, admin)| plugins::statuses(admin)).unwrap_or_default();
     let mut outboxes: Vec<OutboxStatus> = selection.outboxes.iter().map(|outbox| outbox.status()).collect();
     let mut problems: Vec<Finding> = selection.problems.iter().map(|line| (sentence(line) + ".", None)).collect();
     problems.extend(summary(&outboxes));

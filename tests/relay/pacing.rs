@@ -1,0 +1,60 @@
+//! Real handlers and a target with a quota. `tests/sim/matrix` has the figures.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use outboxd_test_support::http::wait_until;
+use outboxd_test_support::receiver::{Answer, Receiver};
+use outboxd_test_support::stage::Stage;
+use parking_lot::Mutex;
+
+const MESSAGES: usize = 120;
+
+/// It would turn any error of its request into a success.
+const CATCHES: &str = "import { retry, setting } from 'outboxd';
+export async function handle(message) {
+  const response = await fetch(setting('url'), { method: 'POST', body: message.id }).catch(() => undefined);
+  if (response && !response.ok) throw retry('refused');
+}";
+
+#[test]
+fn a_backlog_is_paced_and_a_handler_cannot_catch_being_held_back() {
+    let stage = Stage::any();
+    let receiver = Receiver::start();
+    let accepted = Arc::new(Mutex::new(BTreeSet::new()));
+    let bodies = accepted.clone();
+    let full_until = Mutex::new(Instant::now());
+    receiver.answer(move |request| {
+        let mut full_until = full_until.lock();
+        if *full_until > request.at + Duration::from_millis(200) {
+            return Answer::status(429);
+        }
+        *full_until = request.at.max(*full_until) + Duration::from_millis(50);
+        bodies.lock().insert(request.body.clone());
+        Answer::status(200)
+    });
+    let url = receiver.url("");
+    let manifest = format!(
+        "limits.pacing = true\nretry = {{ max_attempts = 5, base = '100ms', max = '1s' }}\ngrants.hosts = [{url:?}]\nsettings.url = {url:?}"
+    );
+    fs::write(stage.plugins().join("orders.toml"), manifest).unwrap();
+    fs::write(stage.plugins().join("orders.js"), CATCHES).unwrap();
+    stage.publish_lines("orders", &vec!["1".into(); MESSAGES]);
+    let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
+
+    wait_until(&relay.admin(), "/", "Requests are paced for 1 destination");
+    stage.wait_until_delivered(MESSAGES);
+
+    assert_eq!(accepted.lock().len(), MESSAGES);
+    assert!(receiver.count() < 3 * MESSAGES, "{} requests", receiver.count());
+}
+
+#[test]
+fn a_deadline_beyond_the_grace_period_gets_a_warning() {
+    let stage = Stage::sqlite();
+    fs::write(stage.plugins().join("slow.toml"), "component = 'builtin:print'\nlimits.deadline = '50s'").unwrap();
+
+    stage.relay().wait_for_log("plugin slow: limits.deadline (50s) exceeds relay.grace");
+}

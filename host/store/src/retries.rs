@@ -92,7 +92,11 @@ pub(crate) fn past(is_first: bool, last_entry: Option<&str>, expires_at_ms: Opti
     let entry = StoredEntry::parse(last_entry);
     let carryover = entry.as_ref().map(|entry| entry.carryover).unwrap_or_default();
     let last = entry.map(|entry| Box::new(entry.at(now_ms)));
-    let past = Past { is_retry: !is_first, last, expires_in: expires_at_ms.map(|at_ms| since(now_ms, at_ms)) };
+    let past = Past {
+        is_retry: !is_first || carryover.throttled > 0,
+        last,
+        expires_in: expires_at_ms.map(|at_ms| since(now_ms, at_ms)),
+    };
     Previous { past, carryover }
 }
 

@@ -92,7 +92,7 @@ impl Handler for Version {
             let to = Destination::new(Dependency::origin(&partner), None, "", claim.message.key.as_deref());
             tokio::select! {
                 biased;
-                request = pacing.begin(to, true, false, DEADLINE / 2) => turn = Some((pacing, request)),
+                request = pacing.begin(to, true, DEADLINE / 2) => turn = Some((pacing, request)),
                 () = pacing.held_back() => return CallResult { paced: pacing.finish(false), ..Handled::new(Outcome::Success).into() },
             }
         }

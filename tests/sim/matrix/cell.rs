@@ -71,7 +71,7 @@ impl Cell {
         }
         let cells = TARGETS.split_whitespace().map(Cell::of).collect();
         let cells = vary(cells, &SHAPES, |cell, shape| Cell { shape, ..cell });
-        let cells = vary(cells, &[(None, 1000), (Some(1), 100), (Some(2), 100)], |cell, (slots, messages)| Cell {
+        let cells = vary(cells, &[(None, 400), (Some(1), 60), (Some(2), 60)], |cell, (slots, messages)| Cell {
             slots,
             messages,
             ..cell

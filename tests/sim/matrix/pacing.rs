@@ -33,6 +33,7 @@ fn backlogs_meet_their_goals_for_lateness_and_refusals() {
         (Cell::of("third"), 25.0, f64::MAX),
         (Cell::of("half-429"), 90.0, f64::MAX),
         (Cell::of("tenant-head-503"), 10.0, f64::MAX),
+        (Cell::of("tenant-hidden-head-ra"), 900.0, f64::MAX),
     ] {
         let mut runs = Vec::from_iter((1..=seeds).map(|seed| simulate(run(Cell { seed, ..cell }))));
         let mut median = |of: fn(&Figures) -> f64| {
@@ -109,8 +110,12 @@ fn a_message_that_is_always_refused_gets_at_most_ten_repeats_and_none_after_a_ba
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_single_run_waits_for_the_messages_that_it_has_held_back() {
+async fn a_single_run_waits_for_the_messages_that_an_earlier_one_has_held_back() {
     let (target, store) = backlog(Cell { messages: 400, ..Cell::of("second-ra") }).await;
+    let earlier = start(route("shop", &target), &store, &Dice::new(1));
+    sleep(SECOND).await;
+    earlier.cancel();
+    sleep(SECOND).await;
     let relay = process(vec![route("shop", &target)], &Dice::new(1)).relay(store, None);
 
     relay.run_once(CancellationToken::new()).await.unwrap();

@@ -121,13 +121,12 @@ impl Plugin {
         let send = async {
             sleep(START).await;
             if cell.has("twice") {
-                let first = pacing
-                    .begin(Destination::new(Dependency::origin(&"crm"), None, "", key), true, false, patience)
-                    .await;
+                let first =
+                    pacing.begin(Destination::new(Dependency::origin(&"crm"), None, "", key), true, patience).await;
                 sleep(PROMPT).await;
                 pacing.end(first, Reply::Accepted);
             }
-            let request = pacing.begin(to, true, false, patience).await;
+            let request = pacing.begin(to, true, patience).await;
             let response = self.target.request(numbers).await;
             pacing.end(
                 request,

@@ -77,6 +77,7 @@ struct State {
     granted: Option<Ticket>,
     requests: Vec<Request>,
     last_replied: Option<usize>,
+    must_finish: bool,
     held_by: Option<Dependency>,
 }
 
@@ -107,9 +108,9 @@ impl CallPacing {
     }
 
     /// Waits for a request's turn, for at most `patience`. If the call is held back this never returns, so that the handler
-    /// sees no error that it could catch. `had_effects` rules that out.
-    pub async fn begin(&self, to: Destination, is_write: bool, had_effects: bool, patience: Duration) -> RequestId {
-        let Some((id, wait)) = self.take_turn(to, is_write, had_effects, patience) else {
+    /// sees no error that it could catch.
+    pub async fn begin(&self, to: Destination, is_write: bool, patience: Duration) -> RequestId {
+        let Some((id, wait)) = self.take_turn(to, is_write, patience) else {
             self.held_back.notify_one();
             return std::future::pending().await;
         };
@@ -119,17 +120,16 @@ impl CallPacing {
         id
     }
 
-    fn take_turn(
-        &self,
-        to: Destination,
-        is_write: bool,
-        had_effects: bool,
-        patience: Duration,
-    ) -> Option<(RequestId, Duration)> {
+    fn take_turn(&self, to: Destination, is_write: bool, patience: Duration) -> Option<(RequestId, Duration)> {
         let mut state = self.state.lock();
         self.report(&mut state);
-        let can_hold = state.requests.is_empty() && !had_effects;
-        let patience = if can_hold && !self.is_batch { Duration::ZERO } else { patience };
+        let can_hold = state.requests.is_empty() && !state.must_finish;
+        let patience = match can_hold {
+            // It must leave the batch most of its deadline.
+            true if self.is_batch => (patience / 4).min(Duration::from_secs(2)),
+            true => Duration::ZERO,
+            false => patience,
+        };
         let turn = match state.granted.take() {
             _ if state.held_by.is_some() => return None,
             Some(ticket) => Turn::After { wait: Duration::ZERO, ticket, is_behind: false },
@@ -154,6 +154,11 @@ impl CallPacing {
         let mut state = self.state.lock();
         state.requests[id.0].reply = Some(reply);
         state.last_replied = Some(id.0);
+    }
+
+    /// Notes that the call has done something that its repeat would notice, and so can't be held back any more.
+    pub fn rule_out_holding(&self) {
+        self.state.lock().must_finish = true;
     }
 
     /// Corrects the last reply, for a handler that knows the target's protocol.

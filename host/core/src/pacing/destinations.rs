@@ -97,9 +97,9 @@ impl Paces {
         to.exact
     }
 
-    /// Takes a turn for a request that starts `at` this time. `slots` is the plugin's concurrency.
-    pub fn start(&mut self, pace: Dependency, slots: usize, at: Instant) -> Ticket {
-        Ticket { pace, request: self.paces.entry(pace).or_insert_with(|| Pace::new(at)).start(slots, at) }
+    /// Takes a turn for a request that starts after `wait`. `slots` is the plugin's concurrency.
+    pub fn start(&mut self, pace: Dependency, slots: usize, wait: Duration, now: Instant) -> Ticket {
+        Ticket { pace, request: self.paces.entry(pace).or_insert_with(|| Pace::new(now)).start(slots, wait, now) }
     }
 
     pub fn end(&mut self, ticket: Ticket, reply: Reply, now: Instant) {
@@ -181,7 +181,7 @@ mod tests {
         let mut paces = Paces::default();
         let now = moment();
         let pace = paces.choose(key(0), now);
-        let tickets = Vec::from_iter((0..500).map(|_| paces.start(pace, 16, now)));
+        let tickets = Vec::from_iter((0..500).map(|_| paces.start(pace, 16, Duration::ZERO, now)));
 
         tickets.into_iter().for_each(|ticket| paces.end(ticket, Reply::Throttled, now));
 

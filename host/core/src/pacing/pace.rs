@@ -74,9 +74,9 @@ impl Pace {
         now.max(spaced.max(self.in_flight.turn()).unwrap_or(now))
     }
 
-    /// Returns whether a first attempt may start now, even ahead of retries that wait.
-    pub fn lets_first_attempt_pass(&self, now: Instant) -> bool {
-        !self.slows_first_attempts && self.in_flight.turn().is_none_or(|turn| turn <= now)
+    /// Returns when a first attempt may start, if the gap applies only to retries.
+    pub fn first_attempts_turn(&self, now: Instant) -> Option<Instant> {
+        (!self.slows_first_attempts).then(|| self.in_flight.turn().unwrap_or(now).max(now))
     }
 
     /// Estimates the time between two requests.
@@ -90,9 +90,10 @@ impl Pace {
     }
 
     /// The plugin's `slots` bound the credit that covers chance refusals among the requests in flight.
-    pub(super) fn start(&mut self, slots: usize, at: Instant) -> Request {
+    pub(super) fn start(&mut self, slots: usize, wait: Duration, now: Instant) -> Request {
+        let at = now + wait;
         self.started_at = at.max(self.started_at);
-        if !self.is_active(at) {
+        if !self.is_active(now) {
             self.score = self.score.min(0.0);
             self.test_score = None;
         }

@@ -14,6 +14,10 @@ use super::target_health::Signal;
 #[doc(hidden)]
 impl CallEgress {
     pub fn set_pacing(&self, pacing: Arc<CallPacing>) {
+        // It could have an effect at any moment.
+        if self.grants_tcp() {
+            pacing.rule_out_holding();
+        }
         self.pacing.get_or_init(|| pacing);
     }
 
@@ -40,8 +44,7 @@ impl CallEgress {
         let message = self.claim.as_ref().filter(|_| self.batch.get().is_none()).map(|claim| &claim.message);
         let to = to(message.and_then(|message| message.key.as_deref()));
         let left = until.unwrap_or(self.ends).min(self.ends).saturating_duration_since(Instant::now());
-        // A call that may use raw TCP could have an effect at any moment.
-        Some(pacing.begin(to, is_write, self.grants_tcp(), left / 2).await)
+        Some(pacing.begin(to, is_write, left / 2).await)
     }
 
     pub(crate) fn end_turn(&self, turn: Option<RequestId>, reply: Reply) {

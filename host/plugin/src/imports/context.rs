@@ -69,6 +69,7 @@ impl Host for CallState {
     }
 
     async fn save(&mut self, checkpoint: Vec<u8>) -> wasmtime::Result<()> {
+        self.call.bounds.pacing.iter().for_each(|pacing| pacing.rule_out_holding());
         self.call.reject_in_batch("save a checkpoint")?;
         self.call.egress.check_stored(&checkpoint).map_err(Halt::Denied)?;
         let has_published = !self.call.follow_ups.drafts.is_empty();

@@ -22,6 +22,9 @@ use crate::runtime::Sandbox;
 /// Under a shared limit, messages are claimed for a start time, which would lapse during a long wait.
 const SHARED_LIMIT_WAIT_MAX: Duration = Duration::from_millis(20);
 
+/// The relay claims for full batches. Smaller ones could keep its slots, and their leases, for hours.
+const SHRUNKEN_WAIT_MAX: Duration = Duration::from_secs(5);
+
 /// What the messages of a batch have in common. Retries stay apart, since they may be what makes a call fail or hang.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Kind {
@@ -132,22 +135,34 @@ impl Collector {
         if let Some((wait, until)) = wait {
             until.run_until_cancelled(tokio::time::timeout(wait, batch.ready.notified())).await;
         }
-        let _retry_call = if kind.is_retry { Some(self.retry_calls.acquire().await) } else { None };
+        let patience = if kind.count_max < self.limits.count { SHRUNKEN_WAIT_MAX } else { Duration::MAX };
+        let retry_call =
+            if kind.is_retry { Some(tokio::time::timeout(patience, self.retry_calls.acquire()).await) } else { None };
+        if matches!(retry_call, Some(Err(_))) {
+            let error = "released because its smaller batch waited too long for a free slot".into();
+            let released = Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host };
+            return self
+                .close(&kind, &batch)
+                .into_iter()
+                .for_each(|member| member.respond(Called::without_call(released.clone())));
+        }
         let _call = self.calls.acquire().await;
         let _instance = tokio::select! {
             biased;
             own = self.first_call.acquire() => own,
             shared = self.sandbox.further_batch_calls.acquire() => shared,
         };
-        let members = {
-            let mut open = self.open.lock();
-            if open.get(&kind).is_some_and(|open| Arc::ptr_eq(open, &batch)) {
-                open.remove(&kind);
-            }
-            std::mem::take(&mut batch.members.lock().0)
-        };
+        let members = self.close(&kind, &batch);
         if !members.is_empty() {
             deliver(&self.sandbox, &self.version, members, opened).await;
         }
+    }
+
+    fn close(&self, kind: &Kind, batch: &Arc<Batch>) -> Vec<Member> {
+        let mut open = self.open.lock();
+        if open.get(kind).is_some_and(|open| Arc::ptr_eq(open, batch)) {
+            open.remove(kind);
+        }
+        std::mem::take(&mut batch.members.lock().0)
     }
 }

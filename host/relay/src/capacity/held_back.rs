@@ -21,9 +21,9 @@ const TURNS_PER_SECOND_MAX: usize = 128;
 /// The limits of all lines together.
 const MESSAGES_MAX: usize = 1024;
 const BYTES_MAX: usize = 16 << 20;
-/// A released message is due after this time plus twice its estimated wait. It is normally woken before that, while one that
+/// A released message is due after this time plus three times its estimated wait. It is normally woken before that, while one that
 /// came too early would have to be held back again.
-const RELEASED_FOR_MIN: Duration = Duration::from_secs(30);
+const RELEASED_FOR_MIN: Duration = Duration::from_secs(300);
 
 pub struct HeldBack<M> {
     pub paces: Paces,
@@ -38,6 +38,7 @@ pub struct HeldBack<M> {
 /// A message that has to wait in the table.
 pub struct Overflow<M> {
     pub message: M,
+    /// Its pace, or for a retry the twin of that, so that retries are woken separately.
     pub pace: Dependency,
     pub due_in: Duration,
 }
@@ -52,7 +53,7 @@ struct Line<M> {
 enum Kind {
     New,
     Retry,
-    /// It has already waited in the table.
+    /// A first attempt that has already waited in the table.
     Woken,
 }
 
@@ -70,26 +71,27 @@ impl<M> HeldBack<M> {
         let id = self.paces.choose(request.to, now);
         let mut wait = Duration::ZERO;
         let mut is_behind = false;
-        let applies = |pace: &&Pace| pace.is_active(now) && (request.is_retry || !pace.lets_first_attempt_pass(now));
+        let applies =
+            |pace: &&Pace| pace.is_active(now) && (request.is_retry || pace.first_attempts_turn(now) != Some(now));
         if let Some(pace) = self.paces.get(id).filter(applies) {
-            wait = pace.turn(now) - now;
+            wait = turn_of(pace, request.is_retry, now) - now;
             if request.can_hold && (wait > request.patience || self.lines.contains_key(&id)) {
                 return Turn::Hold(id);
             }
             is_behind = wait > pace.interval();
             wait = wait.min(request.patience);
         }
-        Turn::After { wait, ticket: self.paces.start(id, slots, now + wait), is_behind }
+        Turn::After { wait, ticket: self.paces.start(id, slots, wait, now), is_behind }
     }
 
     /// Puts a message in line, and returns one that has to leave it.
     pub fn push(&mut self, pace: Dependency, queued: Queued<M>, now: Instant) -> Option<Overflow<M>> {
         let kind = match queued.facts {
-            facts if facts.was_held_back => Kind::Woken,
             facts if facts.is_retry => Kind::Retry,
+            facts if facts.was_held_back => Kind::Woken,
             _ => Kind::New,
         };
-        let room = 2 * self.turns_per_second(pace) * if kind == Kind::Woken { 2 } else { 1 };
+        let room = 2 * self.turns_per_second(pace) * if queued.facts.was_held_back { 2 } else { 1 };
         let is_full = self.messages >= MESSAGES_MAX || self.bytes >= BYTES_MAX;
         self.messages += 1;
         self.bytes += queued.facts.bytes;
@@ -106,9 +108,12 @@ impl<M> HeldBack<M> {
     /// Returns the earliest turn of a line, and its pace.
     pub fn next_turn(&self, may_retry: bool, now: Instant) -> Option<(Instant, Dependency)> {
         let turn = |(id, line): (&Dependency, &Line<M>)| {
-            let since =
-                line.heads().filter(|queued| may_retry || !queued.facts.is_retry).map(|queued| queued.since).min()?;
-            Some((self.paces.get(*id).map_or(now, |pace| pace.turn(now)), since, *id))
+            let turn =
+                |queued: &Queued<M>| self.paces.get(*id).map_or(now, |pace| turn_of(pace, queued.facts.is_retry, now));
+            line.heads()
+                .filter(|queued| may_retry || !queued.facts.is_retry)
+                .map(|queued| (turn(queued), queued.since, *id))
+                .min()
         };
         self.lines.iter().filter_map(turn).min().map(|(at, _, id)| (at, id))
     }
@@ -116,9 +121,10 @@ impl<M> HeldBack<M> {
     /// Takes a message whose turn has come.
     pub fn pop(&mut self, may_retry: bool, slots: usize, now: Instant) -> Option<(Queued<M>, Ticket)> {
         let (_, pace) = self.next_turn(may_retry, now).filter(|(at, _)| *at <= now)?;
+        let may_retry = may_retry && self.paces.get(pace).is_none_or(|pace| pace.turn(now) <= now);
         let queued = self.lines.get_mut(&pace)?.pop(may_retry, now)?;
         self.count_removal(pace, &queued);
-        Some((queued, self.paces.start(pace, slots, now)))
+        Some((queued, self.paces.start(pace, slots, Duration::ZERO, now)))
     }
 
     pub fn remove(&mut self, matches: impl Fn(&Queued<M>) -> bool, now: Instant) -> Vec<Overflow<M>> {
@@ -138,14 +144,17 @@ impl<M> HeldBack<M> {
         self.lines.values().flat_map(Line::heads).map(|queued| queued.since).min()
     }
 
-    /// Returns how many messages to wake for a pace, or `None` if it slows nothing.
-    pub fn wanted(&self, pace: Dependency, now: Instant) -> Option<usize> {
+    /// Returns how many messages to wake for the pace of an [`Overflow`], or `None` if that slows nothing.
+    pub fn wanted(&self, cause: Dependency, now: Instant) -> Option<usize> {
+        let (pace, kind) =
+            if self.paces.get(cause).is_some() { (cause, Kind::Woken) } else { (cause.twin(), Kind::Retry) };
         self.paces.get(pace).filter(|pace| pace.is_active(now))?;
         let waiting = |kind: Kind| self.lines.get(&pace).map_or(0, |line| line.queues[kind as usize].len());
+        let ahead = waiting(Kind::New) + if kind == Kind::Retry { waiting(Kind::Woken) } else { 0 };
         let turns = self.turns_per_second(pace);
-        let enough = if waiting(Kind::New) > turns / 2 { turns.div_ceil(8) } else { turns };
+        let enough = if ahead > turns / 4 { turns.div_ceil(8) } else { turns };
         let has_room = self.messages < MESSAGES_MAX / 2 && self.bytes < BYTES_MAX / 2;
-        Some(if has_room && waiting(Kind::Woken) <= enough / 2 { enough - waiting(Kind::Woken) } else { 0 })
+        Some(if has_room && waiting(kind) <= enough / 2 { enough - waiting(kind) } else { 0 })
     }
 
     fn interval(&self, pace: Dependency) -> Duration {
@@ -158,7 +167,8 @@ impl<M> HeldBack<M> {
 
     fn overflow(&mut self, pace: Dependency, queued: Queued<M>, now: Instant) -> Overflow<M> {
         self.count_removal(pace, &queued);
-        let step = 2 * self.interval(pace);
+        let step = 3 * self.interval(pace);
+        let pace = if queued.facts.is_retry { pace.twin() } else { pace };
         let horizon = self.horizons.entry(pace).or_insert(now);
         *horizon = (now.max(*horizon) + step).min(now + HOLD_MAX);
         Overflow { message: queued.message, pace, due_in: RELEASED_FOR_MIN + (*horizon - now) }
@@ -173,6 +183,10 @@ impl<M> HeldBack<M> {
     }
 }
 
+fn turn_of(pace: &Pace, is_retry: bool, now: Instant) -> Instant {
+    pace.first_attempts_turn(now).filter(|_| !is_retry).unwrap_or_else(|| pace.turn(now))
+}
+
 impl<M> Line<M> {
     fn heads(&self) -> impl Iterator<Item = &Queued<M>> {
         self.queues.iter().filter_map(VecDeque::front)
@@ -180,15 +194,20 @@ impl<M> Line<M> {
 
     /// Of eight turns, the oldest retry and the oldest first attempt get one each, and the newest first attempts the rest. The
     /// older messages may all belong to one tenant whom the target refuses.
+    ///
+    /// A quota refuses many requests, whose retries would overflow. So early retries also get three of the turns that would go
+    /// to messages from the table.
     fn pop(&mut self, may_retry: bool, now: Instant) -> Option<Queued<M>> {
         self.turns += 1;
         let head = |kind: Kind| self.queues[kind as usize].front();
         let prefers_oldest =
             self.turns % 8 == 4 || head(Kind::Woken).is_some_and(|queued| now >= queued.since + OVERDUE_AFTER);
+        let is_early =
+            head(Kind::Retry).is_some_and(|queued| queued.facts.failures <= 2 && !queued.facts.was_held_back);
         let order = match self.turns % 8 {
             _ if prefers_oldest => [Kind::Woken, Kind::New, Kind::Retry],
             0 => [Kind::Retry, Kind::New, Kind::Woken],
-            2 | 5 | 6 => [Kind::New, Kind::Retry, Kind::Woken],
+            2 | 5 | 6 if is_early => [Kind::New, Kind::Retry, Kind::Woken],
             _ => [Kind::New, Kind::Woken, Kind::Retry],
         };
         let kind =

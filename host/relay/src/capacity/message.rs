@@ -20,6 +20,8 @@ pub struct Facts {
     pub outbox: OutboxId,
     pub bytes: usize,
     pub is_retry: bool,
+    /// How many of its calls have failed or were throttled.
+    pub failures: u32,
     pub has_lost_lease: bool,
     /// It has already waited for its destination in the table.
     pub was_held_back: bool,

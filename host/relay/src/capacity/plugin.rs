@@ -60,7 +60,8 @@ impl<M> PluginAccount<M> {
         if self.limits.rate != limits.rate {
             self.bucket = limits.rate.map(|rate| (Bucket::full(rate), now));
         }
-        self.batch = self.batch.filter(|_| limits.batch.is_some());
+        // The messages of a former version's batches would otherwise count as a call each, and fill the relay.
+        self.batch = self.batch.filter(|_| limits.batch.is_some() || self.outboxes.total.running > limits.concurrency);
         self.limits = limits;
         if self.outboxes.total.running == 0 {
             self.automatic.idle(now);
@@ -124,7 +125,8 @@ impl<M> PluginAccount<M> {
     }
 
     pub fn push(&mut self, queued: Queued<M>) {
-        self.batch = self.limits.batch.map(|limits| BatchSize::after(self.batch, limits, queued.facts.bytes));
+        self.batch =
+            self.limits.batch.map(|limits| BatchSize::after(self.batch, limits, queued.facts.bytes)).or(self.batch);
         self.prefetch.claimed(queued.facts.bytes);
         self.outboxes.push(queued, self.slots());
     }
@@ -132,7 +134,9 @@ impl<M> PluginAccount<M> {
     /// Returns when its own limits let a waiting message start, unless that takes a finished call.
     pub fn next_start(&self, now: Instant) -> Option<Instant> {
         let total = self.outboxes.total;
-        if (total.queued == 0 && self.held_back.is_empty()) || (self.batch.is_none() && total.running >= self.slots()) {
+        if (total.queued == 0 && self.held_back.is_empty())
+            || (self.limits.batch.is_none() && total.running >= self.slots())
+        {
             return None;
         }
         let has_queued = total.queued > if self.may_retry() { 0 } else { total.queued_retries };

@@ -239,6 +239,7 @@ impl<M> Capacity<M> {
 fn plugin_room<M>(plugin: &mut PluginAccount<M>, free: Room, reach: Reach, now: Instant) -> Room {
     let slots = plugin.slots();
     let room = match plugin.batch_load() {
+        Some(_) if plugin.limits.batch.is_none() => Room::default(),
         Some(load) => Room { idle: load.room(free.idle), prefetch: 0 },
         None => {
             let idle = slots.saturating_sub(plugin.messages()).min(free.idle);

@@ -90,6 +90,8 @@ fn batches_are_claimed_whole_and_use_one_slot_each() {
     relay.add("rows", 1500, false);
 
     assert_eq!([relay.running.len(), relay.claimable("rows"), relay.claimable("mail")], [1500, 500, 3]);
+    relay.limits.batch = None;
+    assert_eq!([relay.claimable("rows"), relay.claimable("mail")], [0, 3], "the plugin has lost its batches");
 }
 
 #[test]

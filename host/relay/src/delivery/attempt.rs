@@ -16,7 +16,7 @@ use outboxd_store::delivery::{DeliveryStore, Note};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -35,6 +35,8 @@ use crate::capacity::Finished;
 
 /// A message that has waited in memory for longer is checked again before its call.
 const UNCHECKED_WAIT_MAX: Duration = Duration::from_secs(1);
+/// A frozen database must not keep the slot, or delay the start. The statement itself runs to its end.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(100);
 
 pub const STOPPED: &str = "the relay stopped before the attempt started";
 
@@ -188,7 +190,10 @@ impl Attempts {
         });
         let has_expired = || previous.past.expires_in.is_some_and(|left| leased.requested_at.elapsed() >= left);
         if worker.waited > UNCHECKED_WAIT_MAX
-            && (has_expired() || !checkpoints.cancelled(vec![claim.message.id]).await.is_empty())
+            && (has_expired()
+                || timeout(CHECK_TIMEOUT, checkpoints.cancelled(vec![claim.message.id]))
+                    .await
+                    .is_ok_and(|ids| !ids.is_empty()))
         {
             return not_called(host_fault(
                 Reason::Interrupted,
@@ -267,7 +272,7 @@ impl Attempts {
         let draw = &*self.draw_jitter;
         let (Conclusion { transition, rest, wait }, is_noisy) = match (held_back, &called) {
             (Some((pace, within)), _) => {
-                self.waker.add(&claim.message.topic, pace);
+                self.waker.add(&claim.message.topic, pace, within);
                 (ended.conclude_held_back(pace, within), true)
             }
             (None, Some(plugin)) => {

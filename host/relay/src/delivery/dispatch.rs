@@ -92,6 +92,8 @@ impl Attempts {
                     outbox: self.slots.id,
                     bytes: message.claim.message.bytes(),
                     is_retry: message.previous.past.is_retry,
+                    failures: message.claim.attempt.0.saturating_sub(1)
+                        + u32::from(message.previous.carryover.throttled),
                     has_lost_lease: message.claim.lapses > 0,
                     was_held_back: message.previous.carryover.held_back,
                 };
@@ -144,7 +146,9 @@ impl Attempts {
             let has_rate = route.limits.rate.is_some() || route.limits.shared.is_some();
             leased.buffer_slot = match self.may_block_worker() && !has_rate {
                 true => Some(self.results.buffer_slot().await),
-                false => self.results.try_buffer_slot().filter(|_| !self.follow_ups.is_full()),
+                false => {
+                    self.results.try_buffer_slot().filter(|_| self.may_block_worker() || !self.follow_ups.is_full())
+                }
             };
             if leased.buffer_slot.is_none() {
                 self.enqueue_when_buffered(leased, route.plugin.clone());

@@ -17,6 +17,7 @@ pub(crate) mod dispatcher;
 mod endpoints;
 #[cfg(test)]
 mod fakes;
+mod held_topic;
 mod isolator;
 mod leases;
 mod locked;

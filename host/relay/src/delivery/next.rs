@@ -199,6 +199,7 @@ impl Planner {
 
     pub fn woken(&mut self, by: Woken) {
         self.may_be_next = !self.wanted.is_empty();
+        self.was_idle &= by != Woken::Retry;
         match by {
             // Busy producers would otherwise keep the outbox reading, and out of the line.
             Woken::Work if self.may_be_next => (self.found_nothing, self.next_read) = (false, self.due_until),

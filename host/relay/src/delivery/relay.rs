@@ -204,6 +204,9 @@ impl Relay {
         planner.is_watched = until == Until::Stopped && self.store.watches();
         let mut outage = Outage::new("claiming");
         let (mut claims, mut guard_passed_at) = (Claims::default(), None);
+        if until == Until::NothingIsDue {
+            attempts.waker.look_once().await?;
+        }
         while !shutdown.is_cancelled() {
             let state = self.relay_state(attempts);
             let step = planner.step(&state, |due, reach| self.reserve(attempts, due, state.buffer_free, reach));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::failure::{Past, Pick, Position, Sleeper};
+use outboxd_core::failure::{Carryover, Past, Pick, Position, Previous, Sleeper};
 use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, MessageId, Settlement};
 
 use super::{Claimed, Note, Notes, OutboxRetries, OutboxStore};
@@ -138,7 +138,9 @@ impl DeliveryStore for Foreign {
                 (claimed, pasts)
             }
         };
-        Ok(delivery::Claimed { claims: claims.into_iter().zip(pasts.into_iter().map(Into::into)).collect(), more })
+        // Such a store can't count throttled repeats, so its messages get none.
+        let previous = |past| Previous { past, carryover: Carryover { throttled: u8::MAX, ..Carryover::default() } };
+        Ok(delivery::Claimed { claims: claims.into_iter().zip(pasts.into_iter().map(previous)).collect(), more })
     }
 
     async fn settle(

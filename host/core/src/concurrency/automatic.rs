@@ -22,6 +22,8 @@ pub struct AutomaticSlots {
     pub restraint: Restraint,
     /// The typical duration of a call that isn't queued. Seconds.
     base: f64,
+    /// The slots of the round before, whose calls may still have been queued during this one.
+    previous_limit: usize,
     last_end: Instant,
     round_start: Instant,
     round: Round,
@@ -48,6 +50,7 @@ impl AutomaticSlots {
             limit: CONCURRENCY_START,
             restraint: Restraint::Demand,
             base: f64::INFINITY,
+            previous_limit: CONCURRENCY_START,
             last_end: now,
             round_start: now,
             round: Round::default(),
@@ -102,7 +105,7 @@ impl AutomaticSlots {
             (in_time as usize, Restraint::Latency),
         ];
         let (limit, restraint) = bounds.into_iter().min_by_key(|(limit, _)| *limit).unwrap_or(bounds[0]);
-        self.limit = limit.max(CONCURRENCY_START);
+        self.previous_limit = std::mem::replace(&mut self.limit, limit.max(CONCURRENCY_START));
         self.restraint = restraint;
         self.round_start = now;
     }
@@ -113,7 +116,11 @@ impl AutomaticSlots {
         }
         let typical = (round.logarithms / round.successes as f64).exp();
         // One round of unusually fast calls proves little.
-        self.base = if self.limit == CONCURRENCY_START { typical } else { typical.clamp(0.9 * self.base, self.base) };
+        self.base = if self.limit.max(self.previous_limit) == CONCURRENCY_START {
+            typical
+        } else {
+            typical.clamp(0.9 * self.base, self.base)
+        };
         if typical > SLOWED * self.base {
             (self.limit / 2, Restraint::Latency)
         } else if round.refusals > round.successes {

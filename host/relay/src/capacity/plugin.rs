@@ -70,6 +70,12 @@ impl<M> PluginAccount<M> {
 
     /// Returns the most concurrent calls.
     pub fn slots(&self) -> usize {
+        // After automatic slots were halved, the retries in flight would leave none for first attempts.
+        let excess = self.outboxes.total.running_retries.saturating_sub(retry_slots(self.limit()));
+        self.limit() + if self.limits.scaling.is_some() { excess } else { 0 }
+    }
+
+    fn limit(&self) -> usize {
         if self.limits.scaling.is_some() { self.automatic.limit } else { self.limits.concurrency.max(1) }
     }
 
@@ -121,7 +127,7 @@ impl<M> PluginAccount<M> {
 
     /// Returns whether another retry may start. They would otherwise take every slot, and might all hang.
     fn may_retry(&self) -> bool {
-        self.batch.is_some() || self.outboxes.total.running_retries < retry_slots(self.slots())
+        self.batch.is_some() || self.outboxes.total.running_retries < retry_slots(self.limit())
     }
 
     pub fn push(&mut self, queued: Queued<M>) {

@@ -17,6 +17,7 @@ const SURVEY_EVERY: Duration = Duration::from_secs(20);
 /// A line that isn't paced gets this many messages at first, and then twice as many each time. Its destination may only not have
 /// refused this relay yet.
 const FIRST_WAKE: usize = 8;
+const FIRST_WINDOW: Duration = Duration::from_secs(4);
 /// A release is expected in the table this soon.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
 
@@ -42,6 +43,8 @@ struct Line {
     last_due: Instant,
     window: Duration,
     unpaced_wake: usize,
+    /// How many pages have served it. One in eight gives it its oldest messages.
+    wakes: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -82,20 +85,23 @@ impl HeldTopic {
     }
 
     fn saw(&mut self, cause: Dependency, due: Instant, seen_at: Instant) -> &mut Line {
-        let new = Line { seen_at, last_due: due, window: Duration::from_secs(1), unpaced_wake: FIRST_WAKE };
+        let new = Line { seen_at, last_due: due, window: FIRST_WINDOW, unpaced_wake: FIRST_WAKE, wakes: 0 };
         let line = self.lines.entry(cause).or_insert(new);
         line.seen_at = line.seen_at.max(seen_at);
+        if due > line.last_due + line.window / 8 {
+            line.window = FIRST_WINDOW;
+        }
         line.last_due = line.last_due.max(due);
         line
     }
 
-    /// One page in eight starts a pass, and every other one continues it.
+    /// The lines that want messages take turns, and every other page continues a pass.
     pub fn next_read(&mut self, wanted: Wanted, now: Instant) -> Option<Read> {
         let wanting = Vec::from_iter(self.lines.iter().filter(|(cause, _)| wanted(**cause) != Some(0)));
         self.pass = self.pass.filter(|pass| pass.is_survey || !wanting.is_empty());
-        let is_passes_turn = self.pages.is_multiple_of(if self.pass.is_some() { 2 } else { 8 });
+        let is_passes_turn = self.pass.is_some() && self.pages.is_multiple_of(2);
         if let Some((cause, line)) = wanting.get(self.pages / 2 % wanting.len().max(1))
-            && let Some((clock_us, clock)) = self.clock.filter(|_| !is_passes_turn && line.last_due > now + line.window)
+            && let Some((clock_us, clock)) = self.clock.filter(|_| !is_passes_turn && !line.wants_oldest(now))
         {
             let from = line.last_due - line.window;
             let after =
@@ -126,13 +132,12 @@ impl HeldTopic {
         for (position, cause, due_in) in messages {
             self.clock = Some((position.due_us - due_in.as_micros() as i64, now));
             let line = self.saw(cause, now + due_in, now);
-            // A page that was read for one line may have the oldest messages of another.
-            let is_served =
-                !only_counts && (read.newest_of.is_none() || page.next.is_none() || page_end >= Some(line.last_due));
-            let is_own = read.newest_of.is_some_and(|(own, _)| own == cause);
-            let left = left
-                .entry(cause)
-                .or_insert_with(|| if is_served || is_own { line.wake_count(wanted(cause)) } else { 0 });
+            let is_served = match read.newest_of {
+                // The page may have only the oldest messages of another line.
+                Some((own, _)) => own == cause || page.next.is_none() || page_end >= Some(line.last_due),
+                None => !only_counts && (line.wants_oldest(now) || wanted(cause).is_none()),
+            };
+            let left = left.entry(cause).or_insert_with(|| if is_served { line.wake_count(wanted(cause)) } else { 0 });
             match left.checked_sub(1) {
                 Some(fewer) => {
                     *left = fewer;
@@ -168,7 +173,12 @@ impl HeldTopic {
 }
 
 impl Line {
+    fn wants_oldest(&self, now: Instant) -> bool {
+        self.wakes.is_multiple_of(8) || self.last_due <= now + self.window
+    }
+
     fn wake_count(&mut self, wanted: Option<usize>) -> usize {
+        self.wakes = self.wakes.wrapping_add(usize::from(wanted != Some(0)));
         let next = if wanted.is_none() { PAGE.min(2 * self.unpaced_wake) } else { FIRST_WAKE };
         wanted.unwrap_or(std::mem::replace(&mut self.unpaced_wake, next))
     }
@@ -180,9 +190,7 @@ impl Line {
             return;
         }
         self.last_due = remaining.unwrap_or(from);
-        if remaining.is_none() {
-            self.window *= 4;
-        }
+        self.window = if remaining.is_none() { 4 * self.window } else { self.window.min(Duration::from_secs(30)) };
     }
 }
 

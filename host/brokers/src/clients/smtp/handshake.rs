@@ -48,6 +48,7 @@ pub(super) struct Ready {
     pub(super) wire: Wire,
     pub(super) supports_utf8: bool,
     pub(super) supports_pipelining: bool,
+    pub(super) emails_sent: usize,
 }
 
 pub(super) async fn open(route: &Route, last_login: &LastLogin) -> Result<Ready, SendError> {
@@ -57,7 +58,7 @@ pub(super) async fn open(route: &Route, last_login: &LastLogin) -> Result<Ready,
     let logged_in = route.limited(last_login.admit(log_in(route, &mut wire, &extensions, token.as_ref()))).await;
     logged_in.inspect_err(|error| route.note_login_error(error, token.as_ref()))?;
     let supports = |keyword| extensions.extension(keyword).is_some();
-    Ok(Ready { wire, supports_utf8: supports("SMTPUTF8"), supports_pipelining: supports("PIPELINING") })
+    Ok(Ready { wire, supports_utf8: supports("SMTPUTF8"), supports_pipelining: supports("PIPELINING"), emails_sent: 0 })
 }
 
 /// Returns the connection, encrypted unless TLS is turned off, and the server's reply to EHLO.

@@ -8,6 +8,7 @@
 pub(crate) mod fuzzing;
 mod handshake;
 mod pool;
+mod recipients;
 mod reply;
 mod wire;
 
@@ -18,12 +19,16 @@ use tracing::warn;
 
 use self::handshake::{LastLogin, Ready, broken, open};
 use self::pool::{Pool, Taken, close};
+use self::recipients::Recipients;
 use self::reply::Step;
 use self::wire::describe;
 use crate::connection::Connection;
 use crate::mail::Mail;
 use crate::message::{Outgoing, SendError};
 use crate::route::Route;
+
+/// Exim accepts further emails on a connection, but by default holds them until its next queue run.
+const EXIM_EMAILS_MAX: usize = 10;
 
 pub(super) struct Smtp {
     route: Route,
@@ -85,32 +90,20 @@ impl Smtp {
 /// Names the recipients and sends `DATA`. If one recipient must be retried, nobody gets the email yet, because the
 /// retry would be a duplicate for the others.
 async fn announce(connection: &mut Ready, recipients: &[Address], may_skip: bool) -> Result<Option<String>, SendError> {
-    let (wire, mut rejected) = (&mut connection.wire, vec![]);
+    let wire = &mut connection.wire;
+    let mut replies = Recipients::new(may_skip);
     // A round trip for each of many recipients would use up the time limit.
     let batch_size = if connection.supports_pipelining { recipients.len() } else { 1 };
     for batch in recipients.chunks(batch_size) {
         let commands: Vec<String> = batch.iter().map(|recipient| format!("RCPT TO:<{recipient}>\r\n")).collect();
         wire.write(commands.concat().as_bytes()).await.map_err(broken)?;
         for recipient in batch {
-            let reply = wire.reply().await.map_err(broken)?;
-            if !reply.is_success() {
-                match reply.error(Step::Recipient, format_args!("the recipient {recipient}")) {
-                    SendError::Refused(why) => rejected.push(why),
-                    error => return Err(error),
-                }
-            }
+            replies.add(recipient, &wire.reply().await.map_err(broken)?)?;
         }
     }
-    let reasons = rejected.join("; ");
-    if rejected.len() == recipients.len() {
-        return Err(SendError::Refused(reasons));
-    }
-    if !rejected.is_empty() && !may_skip {
-        let advice = "set partial_delivery = true to send to the other recipients";
-        return Err(SendError::Refused(format!("no recipient got the email ({advice}): {reasons}")));
-    }
+    let skipped = replies.conclude()?;
     match wire.command("DATA").await.map_err(broken)? {
-        reply if reply.code == 354 => Ok((!rejected.is_empty()).then_some(reasons)),
+        reply if reply.code == 354 => Ok(skipped),
         reply => Err(reply.error(Step::Content, "the email")),
     }
 }
@@ -131,7 +124,12 @@ impl Connection for Smtp {
             close(taken.connection);
             return Err(reply.error(Step::Content, "the email"));
         }
-        self.pool.put_back(taken);
+        taken.connection.emails_sent += 1;
+        if reply.is_exims_confirmation() && taken.connection.emails_sent >= EXIM_EMAILS_MAX {
+            close(taken.connection);
+        } else {
+            self.pool.put_back(taken);
+        }
         if let Some(reasons) = skipped {
             warn!("email {} was sent without some recipients: {reasons}", mail.message_id);
         }

@@ -26,6 +26,11 @@ impl Reply {
         (200..300).contains(&self.code)
     }
 
+    /// Operators often hide Exim's name in the greeting, but rarely change this reply to the content.
+    pub(super) fn is_exims_confirmation(&self) -> bool {
+        self.lines.last().is_some_and(|line| line.starts_with("OK id="))
+    }
+
     /// The parameters of an extension in a reply to EHLO, in upper case.
     pub(super) fn extension(&self, keyword: &str) -> Option<Vec<String>> {
         self.lines.iter().skip(1).find_map(|line| {

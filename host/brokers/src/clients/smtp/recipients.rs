@@ -1,0 +1,112 @@
+//! Decides from the replies to `RCPT TO` who gets an email. Pure.
+//!
+//! Exim and qmail reject an unknown mailbox without an enhanced status code, just as they reject a client that may not relay.
+//! Such a recipient is skipped only if another one shows that the account works.
+
+use lettre::Address;
+
+use super::reply::{Reply, Step};
+use crate::message::SendError;
+
+/// An account can hit these after its first recipient, or only for remote ones.
+const ABOUT_THE_ACCOUNT: [&str; 9] =
+    ["relay", "rcpthosts", "auth", "sender", "limit", "too many", "exceed", "quota", "later"];
+const ABOUT_THE_ADDRESS: [&str; 7] =
+    ["unrouteable", "unknown", "no such", "no mailbox", "not exist", "not found", "mailbox unavailable"];
+
+pub(super) struct Recipients<'a> {
+    may_skip: bool,
+    accepted: Vec<&'a Address>,
+    /// The errors of final rejections.
+    rejected: Vec<String>,
+    unclear: Vec<Unclear<'a>>,
+}
+
+/// A permanent rejection without an enhanced status code.
+struct Unclear<'a> {
+    recipient: &'a Address,
+    blames_the_address: bool,
+    error: SendError,
+}
+
+impl<'a> Recipients<'a> {
+    pub(super) fn new(may_skip: bool) -> Self {
+        Recipients { may_skip, accepted: vec![], rejected: vec![], unclear: vec![] }
+    }
+
+    /// Fails if the email must be retried, whatever the other replies are.
+    pub(super) fn add(&mut self, recipient: &'a Address, reply: &Reply) -> Result<(), SendError> {
+        if reply.is_success() {
+            self.accepted.push(recipient);
+            return Ok(());
+        }
+        let text = reply.lines.join(" ").to_lowercase().replace(&recipient.to_string().to_lowercase(), "");
+        let mentions = |words: &[&str]| words.iter().any(|word| text.contains(word));
+        let is_plain = matches!(reply.code, 550 | 553) && !text.starts_with("5.");
+        match reply.error(Step::Recipient, format_args!("the recipient {recipient}")) {
+            SendError::Refused(why) => self.rejected.push(why),
+            error if self.may_skip && is_plain && !mentions(&ABOUT_THE_ACCOUNT) => {
+                self.unclear.push(Unclear { recipient, blames_the_address: mentions(&ABOUT_THE_ADDRESS), error });
+            }
+            error => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Returns the errors of the recipients that are skipped, or fails if nobody gets the email.
+    pub(super) fn conclude(mut self) -> Result<Option<String>, SendError> {
+        for Unclear { recipient, blames_the_address, error } in self.unclear {
+            let is_proof =
+                |other: &&Address| blames_the_address || other.domain().eq_ignore_ascii_case(recipient.domain());
+            if !self.accepted.iter().any(is_proof) {
+                return Err(error);
+            }
+            self.rejected.push(error.to_string());
+        }
+        let reasons = self.rejected.join("; ");
+        if self.accepted.is_empty() {
+            return Err(SendError::Refused(reasons));
+        }
+        if !self.rejected.is_empty() && !self.may_skip {
+            let advice = "set partial_delivery = true to send to the other recipients";
+            return Err(SendError::Refused(format!("no recipient got the email ({advice}): {reasons}")));
+        }
+        Ok((!self.rejected.is_empty()).then_some(reasons))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The server rejects `author@a.test` with a 550, and then accepts `other`.
+    fn decide(text: &str, other: Option<&str>, may_skip: bool) -> Result<Option<String>, SendError> {
+        let rejected = "author@a.test".parse().unwrap();
+        let other: Option<Address> = other.map(|address| address.parse().unwrap());
+        let mut recipients = Recipients::new(may_skip);
+        recipients.add(&rejected, &Reply { code: 550, lines: vec![text.into()] })?;
+        if let Some(other) = &other {
+            recipients.add(other, &Reply { code: 250, lines: vec![] })?;
+        }
+        recipients.conclude()
+    }
+
+    #[test]
+    fn a_plain_rejection_is_skipped_only_if_another_recipient_clears_the_account() {
+        for (text, other, expected) in [
+            ("Unrouteable address", Some("b@b.test"), Ok(true)),
+            ("<author@a.test>: no such user", Some("b@b.test"), Ok(true)),
+            ("Administrative prohibition", Some("b@a.test"), Ok(true)),
+            ("Administrative prohibition", Some("b@b.test"), Err("denied")),
+            ("Unrouteable address", None, Err("denied")),
+            ("relay not permitted", Some("b@b.test"), Err("denied")),
+            ("Too many recipients", Some("b@a.test"), Err("denied")),
+            ("5.7.1 Access denied", Some("b@a.test"), Err("denied")),
+        ] {
+            let decided = decide(text, other, true).map(|skipped| skipped.is_some());
+
+            assert_eq!(decided.map_err(|error| error.kind()), expected, "{text} beside {other:?}");
+        }
+        assert_eq!(decide("Unrouteable address", Some("b@a.test"), false).unwrap_err().kind(), "denied");
+    }
+}

@@ -4,6 +4,7 @@
 //! ```text
 //! options.rs, url.rs     one entry of `[brokers]`; kafka_properties.rs is the allowlist of its `properties`
 //! message.rs             a message, and the checks that keep it from breaking a shared connection
+//! kafka_record/          a message for Kafka, with its partition, timestamp and converters
 //! mail/                  a message for an SMTP server, as an email
 //! broker.rs              sends one message or many, and counts the results
 //! link.rs, session.rs    the current connection, and one send over it
@@ -20,6 +21,7 @@ mod connection;
 #[doc(hidden)]
 pub mod fuzzing;
 mod kafka_properties;
+mod kafka_record;
 mod keeper;
 mod link;
 mod login;

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use outboxd_core::safe_text;
 
+use super::kafka_record::{OPTION_PREFIX, Record};
 use super::options::Protocol;
 
 /// The longest destination, id and header name. Bytes; AMQP has no room for more.
@@ -101,6 +102,12 @@ impl Outgoing {
         if let Some(rule) = broken_rule(protocol, &self.destination) {
             return refuse("destination", &self.destination, rule);
         }
+        if let Some((name, _)) = self.headers.iter().find(|(name, _)| name.starts_with(OPTION_PREFIX)) {
+            if protocol != Protocol::Kafka {
+                return refuse("option", &name[OPTION_PREFIX.len()..], "is only for Kafka");
+            }
+            Record::of(self)?;
+        }
         if protocol == Protocol::Amqp {
             for (name, value) in &self.headers {
                 if let Some(rule) = AmqpProperty::of_header(name).and_then(|property| property.broken_rule(value)) {
@@ -141,7 +148,8 @@ impl Outgoing {
             Protocol::Redis => matches!(name, "id" | "payload") || (Some(name) == key && self.key.is_some()),
             Protocol::Smtp => false,
         };
-        let headers = self.headers.iter().map(move |(name, value)| match is_reserved(name) {
+        let headers = self.headers.iter().filter(|(name, _)| !name.starts_with(OPTION_PREFIX));
+        let headers = headers.map(move |(name, value)| match is_reserved(name) {
             true => (Cow::from(format!("header-{name}")), value.as_str()),
             false => (Cow::from(name), value.as_str()),
         });

@@ -28,6 +28,7 @@ use self::partitions::{Partitions, Plan, Replicas};
 use self::producer::{Failure, Producer};
 use self::topics::TopicRequests;
 use crate::connection::{Connection, LATE_WRITE_MAX};
+use crate::kafka_record::Record;
 use crate::message::{Outgoing, SendError};
 use crate::options::Server;
 use crate::route::Route;
@@ -117,21 +118,21 @@ impl Kafka {
         self.failing_since.lock().get_or_insert_with(Instant::now);
     }
 
-    async fn send_by(&self, producer: &Producer, message: &Outgoing) -> Result<(), SendError> {
-        let (topic, within, started) = (&message.destination, self.route.options.timeout / 4, Instant::now());
+    async fn send_by(&self, producer: &Producer, record: &Record<'_>) -> Result<(), SendError> {
+        let (topic, within, started) = (&record.message.destination, self.route.options.timeout / 4, Instant::now());
         let at_topic = |error: SendError| error.at(format_args!("topic {topic:?}"));
-        let plan = self.partitions.lock().plan(topic, message.key.as_deref(), fastrand::usize(..));
+        let plan = self.partitions.lock().plan(topic, record.partition, record.key.as_deref(), fastrand::usize(..));
         let (partition, _probe) = match plan {
             Plan::Send(partition) => (partition, None),
             Plan::Probe(why) => {
                 (None, Some(self.probe.try_acquire().map_err(|_| at_topic(SendError::Unavailable(why)))?))
             }
         };
-        let mut sent = producer.send(message, partition).await;
+        let mut sent = producer.send(record, record.partition.or(partition)).await;
         if matches!(sent, Err(Failure::MissingTopic))
             && self.topic_requests.create(topic, producer, &self.config, within).await
         {
-            sent = producer.send(message, None).await;
+            sent = producer.send(record, record.partition).await;
         }
         match sent {
             Ok(partition) => {
@@ -142,9 +143,12 @@ impl Kafka {
                 self.partitions.lock().note_timeout(topic, partition, started, Instant::now());
                 Err(at_topic(error))
             }
-            Err(Failure::MissingTopic) => {
-                Err(SendError::Denied(format!("topic {topic:?} does not exist; create the topic")))
-            }
+            Err(Failure::MissingTopic) => Err(SendError::Denied(match record.partition {
+                Some(number) => {
+                    format!("topic {topic:?} has no partition {number}; create the topic, or add partitions")
+                }
+                None => format!("topic {topic:?} does not exist; create the topic"),
+            })),
             Err(Failure::Other(error)) => Err(at_topic(error)),
         }
     }
@@ -164,11 +168,12 @@ fn replicas(topic: &MetadataTopic) -> Vec<Replicas> {
 #[async_trait]
 impl Connection for Kafka {
     async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
-        let mut sent = self.send_by(&self.batching, message).await;
+        let record = Record::of(message)?;
+        let mut sent = self.send_by(&self.batching, &record).await;
         // Kafka refuses a whole batch for one record, or for its total size. A message is judged only alone.
         if matches!(sent, Err(SendError::Refused(_))) {
             let single = || async { Producer::new(&self.config.with("batch.num.messages", "1")) };
-            sent = self.send_by(self.single.get_or_try_init(single).await?, message).await;
+            sent = self.send_by(self.single.get_or_try_init(single).await?, &record).await;
         }
         if matches!(sent, Err(SendError::Unknown(_))) {
             self.note_failure();

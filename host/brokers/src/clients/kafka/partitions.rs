@@ -47,16 +47,16 @@ pub(super) enum Plan {
 }
 
 impl Partitions {
-    /// `random` chooses among the healthy partitions for a message without a key.
-    pub(super) fn plan(&self, topic: &str, key: Option<&str>, random: usize) -> Plan {
+    /// `random` chooses among the healthy partitions for a message without a key or a `chosen` partition.
+    pub(super) fn plan(&self, topic: &str, chosen: Option<i32>, key: Option<&[u8]>, random: usize) -> Plan {
         let Some(topic) = self.0.get(topic).filter(|topic| !topic.replicas.is_empty()) else { return Plan::Send(None) };
         let count = topic.replicas.len() as i32;
-        let Some(key) = key else {
+        let hashed = key.map(|key| (murmur2(key) & 0x7fff_ffff) as i32 % count);
+        let Some(number) = chosen.or(hashed) else {
             let is_healthy = |number: &i32| topic.leader(*number).is_some() && !topic.timeouts.contains_key(number);
             let healthy: Vec<i32> = (0..count).filter(is_healthy).collect();
             return Plan::Send(random.checked_rem(healthy.len()).map(|index| healthy[index]));
         };
-        let number = (murmur2(key.as_bytes()) & 0x7fff_ffff) as i32 % count;
         match topic.leader(number) {
             None => Plan::Probe(format!("partition {number} has no leader")),
             Some(leader) if topic.timeouts.get(&number).is_some_and(|timeouts| timeouts.is_repeated) => {
@@ -151,7 +151,7 @@ mod tests {
     }
 
     fn is_failing(partitions: &Partitions, topic: &str) -> bool {
-        matches!(partitions.plan(topic, Some("key"), 0), Plan::Probe(_))
+        matches!(partitions.plan(topic, None, Some(b"key"), 0), Plan::Probe(_))
     }
 
     #[test]
@@ -185,7 +185,7 @@ mod tests {
         let mut partitions = Partitions::default();
         partitions.note_metadata("a", led_by(&[None, Some(1), None, Some(2)]), Instant::now());
 
-        let plans = [0, 1, 2].map(|random| partitions.plan("a", None, random));
+        let plans = [0, 1, 2].map(|random| partitions.plan("a", None, None, random));
 
         assert_eq!(plans, [1, 3, 1].map(|number| Plan::Send(Some(number))));
     }

@@ -17,7 +17,8 @@ use tokio::time::Instant;
 use super::config::Config;
 use super::errors::{NO_RESPONSE, connection_error, describe, is_silence, logged_error};
 use super::tokens::Tokens;
-use crate::message::{Outgoing, SendError};
+use crate::kafka_record::Record;
+use crate::message::SendError;
 use crate::options::Protocol;
 
 /// librdkafka repeats an error every 30 s while it lasts.
@@ -79,13 +80,21 @@ impl Producer {
     }
 
     /// Returns the partition that stored the message. Without a `partition`, the client chooses one.
-    pub(super) async fn send(&self, message: &Outgoing, partition: Option<i32>) -> Result<i32, Failure> {
+    pub(super) async fn send(&self, record: &Record<'_>, partition: Option<i32>) -> Result<i32, Failure> {
+        let message = record.message;
+        let has_timestamp = record.timestamp_ms.is_some();
         let mut headers = OwnedHeaders::new_with_capacity(message.headers.len() + 1);
         for (name, value) in message.wire_headers(Protocol::Kafka) {
             headers = headers.insert(Header { key: &name, value: Some(value) });
         }
-        let (topic, key, payload) = (&message.destination, message.key.as_deref(), message.body.as_deref());
-        let record = FutureRecord { key, payload, partition, ..FutureRecord::to(topic).headers(headers) };
+        let record = FutureRecord {
+            topic: &message.destination,
+            partition,
+            key: record.key.as_deref(),
+            payload: record.value.as_deref(),
+            timestamp: record.timestamp_ms,
+            headers: Some(headers),
+        };
         match self.client().send(record, Duration::ZERO).await {
             // librdkafka reports a failed batch as stored, without an offset, once the next batch succeeds: it assumes
             // that Kafka accepts no gap in the sequence. A partition that does not know the producer yet accepts one.
@@ -93,6 +102,10 @@ impl Producer {
                 Err(Failure::Other(SendError::Unknown("Kafka acknowledged a later record, but not this one".into())))
             }
             Ok(delivery) => Ok(delivery.partition),
+            // Otherwise the relay's clock is to blame, and not the message.
+            Err((KafkaError::MessageProduction(Code::InvalidTimestamp), _)) if has_timestamp => Err(Failure::Other(
+                SendError::Refused("the timestamp is outside the range that the topic allows".into()),
+            )),
             Err((error, record)) => Err(self.judge(&error, record.partition())),
         }
     }

@@ -1,0 +1,144 @@
+//! A message as a Kafka record. Pure.
+//!
+//! The plugin contract has no fields for a record's options, so each travels as a header `outboxd:kafka-NAME`.
+
+mod json_converter;
+
+use std::borrow::Cow;
+
+use outboxd_core::safe_text;
+
+use crate::message::{Outgoing, SendError};
+
+pub(crate) const OPTION_PREFIX: &str = "outboxd:kafka-";
+
+#[cfg_attr(not(feature = "kafka"), allow(dead_code, reason = "test cases check records without the client"))]
+#[derive(Debug)]
+pub(crate) struct Record<'a> {
+    pub(crate) message: &'a Outgoing,
+    pub(crate) key: Option<Cow<'a, [u8]>>,
+    pub(crate) value: Option<Cow<'a, [u8]>>,
+    pub(crate) partition: Option<i32>,
+    pub(crate) timestamp_ms: Option<i64>,
+}
+
+/// How a key or a value becomes bytes.
+#[derive(Default)]
+struct Converter<'a> {
+    name: Option<&'a str>,
+    schema: Option<&'a str>,
+}
+
+impl Record<'_> {
+    pub(crate) fn of(message: &Outgoing) -> Result<Record<'_>, SendError> {
+        let mut record = Record { message, key: None, value: None, partition: None, timestamp_ms: None };
+        let mut key = Converter::default();
+        let mut value = Converter::default();
+        for (name, text) in &message.headers {
+            let Some(option) = name.strip_prefix(OPTION_PREFIX).filter(|_| !text.is_empty()) else { continue };
+            match option {
+                "partition" => {
+                    let number = text.parse().ok().filter(|number| *number >= 0);
+                    record.partition = Some(number.ok_or_else(|| invalid(option, text, "a whole number from 0"))?);
+                }
+                "timestamp-ms" => {
+                    // librdkafka would replace zero with the current time.
+                    let number = text.parse().ok().filter(|number| *number > 0);
+                    let error = || invalid("timestamp", text, "a whole number of milliseconds after 1970");
+                    record.timestamp_ms = Some(number.ok_or_else(error)?);
+                }
+                "key-converter" => key.name = Some(text),
+                "key-schema" => key.schema = Some(text),
+                "value-converter" => value.name = Some(text),
+                "value-schema" => value.schema = Some(text),
+                _ => return Err(invalid("header", name, "a known option of a Kafka record")),
+            }
+        }
+        record.key = key.convert("key", message.key.as_deref().map(str::as_bytes))?;
+        record.value = match message.body.as_deref() {
+            None => None,
+            Some(b"null") if value.name == Some("json") => value.convert("value", None)?,
+            body => value.convert("value", body)?,
+        };
+        Ok(record)
+    }
+}
+
+impl Converter<'_> {
+    fn convert<'a>(&self, part: &str, bytes: Option<&'a [u8]>) -> Result<Option<Cow<'a, [u8]>>, SendError> {
+        match (self.name.unwrap_or("string"), self.schema) {
+            ("json", Some(schema)) if !json_converter::is_string_schema(schema) => {
+                Err(invalid(&format!("{part} schema"), schema, "the schema of a string"))
+            }
+            ("json", schema) => {
+                let not_text = |_| SendError::Refused(format!("the {part} must be UTF-8 for the converter \"json\""));
+                let text = bytes.map(str::from_utf8).transpose().map_err(not_text)?;
+                Ok(Some(json_converter::encode(text, schema).into_bytes().into()))
+            }
+            (name, Some(_)) => Err(invalid(&format!("{part} converter"), name, "\"json\" if there is a schema")),
+            ("string", None) => Ok(bytes.map(Cow::Borrowed)),
+            ("hex", None) => {
+                let Some(digits) = bytes else { return Ok(None) };
+                let error = |_| invalid(part, &String::from_utf8_lossy(digits), "pairs of hexadecimal digits");
+                Ok(Some(hex::decode(digits).map_err(error)?.into()))
+            }
+            (name, None) => Err(invalid(&format!("{part} converter"), name, "\"string\", \"json\" or \"hex\"")),
+        }
+    }
+}
+
+fn invalid(what: &str, value: &str, expected: &str) -> SendError {
+    SendError::Refused(format!("{what} {:?} must be {expected}", safe_text(value, 100)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Protocol;
+
+    fn message(key: Option<&str>, body: Option<&'static [u8]>, options: &[(&str, &str)]) -> Outgoing {
+        let headers =
+            options.iter().map(|(name, value)| (format!("{OPTION_PREFIX}{name}"), value.to_string())).collect();
+        Outgoing {
+            destination: "a".into(),
+            id: "1".into(),
+            key: key.map(Into::into),
+            headers,
+            body: body.map(Into::into),
+        }
+    }
+
+    #[test]
+    fn the_json_converter_writes_null_except_for_a_tombstone() {
+        let options = [("key-converter", "json"), ("value-converter", "json")];
+        let null = Some(&b"null"[..]);
+
+        for body in [None, null] {
+            let message = message(None, body, &options);
+            let record = Record::of(&message).unwrap();
+
+            assert_eq!((record.key.as_deref(), record.value.as_deref()), (null, body));
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_written_is_refused() {
+        for (options, words) in [
+            (&[("partition", "-1")][..], "partition \"-1\" must be"),
+            (&[("partition", "2147483648")], "a whole number"),
+            (&[("timestamp-ms", "0")], "milliseconds after 1970"),
+            (&[("key-converter", "hex")], "key \"abc\" must be pairs"),
+            (&[("key-converter", "avro")], "key converter \"avro\""),
+            (&[("key-schema", r#"{"type":"string"}"#)], "if there is a schema"),
+            (&[("key-converter", "json"), ("key-schema", r#"{"type":"int64"}"#)], "the schema of a string"),
+            (&[("value-converter", "json")], "must be UTF-8"),
+            (&[("offset", "1")], "a known option"),
+        ] {
+            let error = message(Some("abc"), Some(b"\xff"), options).check(Protocol::Kafka).unwrap_err();
+
+            assert!(matches!(&error, SendError::Refused(why) if why.contains(words)), "{error}");
+        }
+        let error = message(None, None, &[("partition", "1")]).check(Protocol::Nats).unwrap_err();
+        assert!(error.to_string().contains("only for Kafka"), "{error}");
+    }
+}

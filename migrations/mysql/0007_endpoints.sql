@@ -5,7 +5,8 @@ create table if not exists {endpoints} (
     tenant varbinary(256) not null,
     -- Numbers a tenant's endpoints from 1. It is unique, so concurrent transactions cannot exceed the limit.
     slot integer not null,
-    url text not null,
+    -- Unquoted, this name stops Debezium 3.6, which parses every definition in the binary log.
+    `url` text not null,
     -- A JSON array and a JSON object.
     topics mediumtext not null default ('["*"]'),
     headers mediumtext not null default ('{}'),

@@ -171,6 +171,7 @@ async fn a_table_that_cannot_be_adopted_says_why() {
     for (columns, why) in [
         ("id bigint primary key, topic text not null, payload json", "the id is of type bigint, not uuid"),
         ("id uuid primary key, topic text not null, payload int", "the payload is of type integer"),
+        ("id uuid, aggregatetype text, aggregateid text, payload jsonb", "fill it by a trigger"),
         ("name text", "\"topic\" does not exist"),
         // A claim finds its rows by their place, and places repeat from partition to partition.
         ("id uuid, topic text, payload json) partition by list (topic", "it is partitioned"),
@@ -256,6 +257,20 @@ async fn a_table_with_a_history_of_its_own_is_not_adopted_before_it_marks_delive
     store.execute(state).await.unwrap();
     migrate(&options).await.unwrap();
     assert_eq!(Store::connect(&options).await.unwrap().outbox.due_topics().await.unwrap().topics.len(), 0);
+}
+
+#[tokio::test]
+async fn a_table_whose_producers_may_delete_their_rows_is_adopted_only_on_request() {
+    let store = TestStore::postgres().await;
+    let produce = "create table by_hand (id uuid primary key, topic text not null, payload json);
+        insert into by_hand values (gen_random_uuid(), 't', '{}'); delete from by_hand; select pg_stat_force_next_flush()";
+    store.execute(produce).await.unwrap();
+    let options = StoreOptions { table: TableName::parse("shop.by_hand").unwrap(), ..store.options.clone() };
+
+    let Err(StoreError::Broken(text)) = migrate(&options).await else { panic!("its events would be lost") };
+
+    store.execute(text.split_once("keep their rows, run: ").unwrap().1).await.unwrap();
+    assert_eq!(migrate(&options).await.unwrap().from, 0);
 }
 
 async fn grelmicro(tool: &Path, database: &str, what: &str) -> String {

@@ -1,5 +1,6 @@
-//! Adopted tables: tells whether their columns are of the types that the statements expect. Pure, except for the query.
+//! Adopted tables: tells whether their columns are of the types that the statements expect. Pure, except for the queries.
 
+use outboxd_core::TableName;
 use sqlx::AssertSqlSafe;
 use sqlx::postgres::PgConnection;
 
@@ -148,6 +149,29 @@ pub(super) async fn refuse_foreign(connection: &mut PgConnection, names: &Names)
         if let Some(lacking) = lacking {
             return Err(StoreError::Broken(crate::schema::foreign(&table, lacking)));
         }
+    }
+    Ok(())
+}
+
+/// Fails if an existing table can't serve as an outbox, or its producers seem to rely on change data capture.
+pub(super) async fn refuse_unsuitable(
+    connection: &mut PgConnection,
+    names: &Names,
+    table: &TableName,
+) -> Result<(), StoreError> {
+    const ADVICE: &str = "choose another name with --table, and fill it by a trigger (docs/guides/debezium.md)";
+    let there = columns(connection, names, vec![names.write_into("{table}").to_string()]).await?;
+    let has = |name: &str| there.iter().any(|column| column.name == name);
+    let refuse = |why: String| Err(StoreError::Broken(format!("table {table} cannot be adopted: {why}")));
+    if let Some(lacking) = ["topic", "id", "payload"].into_iter().find(|name| !has(name)) {
+        return refuse(format!("column {lacking:?} does not exist; {ADVICE}"));
+    }
+    let was_emptied = sqlx::query_scalar(AssertSqlSafe(Statements::new(names).was_emptied.clone())).persistent(false);
+    if !has("state") && was_emptied.fetch_one(connection).await? {
+        let fix = names.write_into("alter table {table} add column state text not null default 'pending'");
+        return refuse(format!(
+            "all its rows were deleted, and a row that its producer deletes is never delivered; {ADVICE}, or if producers keep their rows, run: {fix}"
+        ));
     }
     Ok(())
 }

@@ -77,6 +77,10 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
     if plan.from == 0 && !options.adopts && !is_new {
         return Err(crate::schema::not_adopted(table));
     }
+    let is_adopted = plan.from == 0 && !is_new;
+    if is_adopted {
+        adopt::refuse_unsuitable(&mut transaction, &names, table).await?;
+    }
     let odd = match plan.from {
         0 => adopt::examine(&mut transaction, &names).await?,
         _ => Vec::new(),
@@ -98,6 +102,11 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
         exposure::withhold(&mut transaction, table, new).await?;
     }
     transaction.commit().await?;
+    if is_adopted {
+        tracing::warn!(
+            "adopted the table {table}; its producers must not delete their rows, or those are never delivered"
+        );
+    }
     Ok(plan)
 }
 

@@ -50,6 +50,7 @@ crate::statement::statements! {
     versions enable_features record
     endpoint_grant endpoints_hidden endpoint_index endpoint_index_invalid key_index
     vacuum vacuum_pages
+    was_emptied
     columns catalog details routine_settings outdated row_security sequence advance_sequence unpublished_columns relays doctor_server doctor_table oldest_snapshot
 }
 

@@ -258,3 +258,31 @@ fn a_collector_with_an_untrusted_certificate_gets_nothing() {
     relay.wait_for_log("add it to extra_ca");
     assert_eq!(collector.count(), 0);
 }
+
+#[test]
+fn variables_name_the_service_and_the_collector_and_every_lost_span_is_counted() {
+    let target = Receiver::start();
+    let collector = Receiver::start();
+    collector.answer(|_| Answer::status(400).after(std::time::Duration::from_millis(500)));
+    let stage = Stage::sqlite();
+    stage.replace_setting("admin = \"off\"", "admin = \"127.0.0.1:0\"\ntraces = true");
+    stage.install_webhook(&target.url("/orders"));
+    stage.publish_lines("orders", &vec!["{}".into(); 30]);
+
+    let relay = stage.relay_in(&[
+        ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", &collector.url("/spans")),
+        ("OTEL_SERVICE_NAME", "shop-relay"),
+        ("OTEL_BSP_SCHEDULE_DELAY", SOON),
+        ("OTEL_BSP_MAX_QUEUE_SIZE", "2"),
+    ]);
+
+    let dropped = || -> u32 {
+        let metrics = outboxd_test_support::http::get(&relay.admin(), "/metrics");
+        let series = metrics.lines().filter(|line| line.starts_with("outboxd_spans_dropped_total"));
+        series.map(|line| line.rsplit(' ').next().unwrap().parse::<u32>().unwrap()).sum()
+    };
+    assert!(wait_for(PATIENCE, || dropped() == 30), "{}", dropped());
+    let request = collector.received().remove(0);
+    assert_eq!(request.path, "/spans");
+    assert_eq!(attribute(&request.json()["resourceSpans"][0]["resource"], "service.name"), "shop-relay");
+}

@@ -18,6 +18,7 @@ mod sandbox;
 mod secret;
 mod server_credentials;
 mod source;
+mod traces;
 mod trust;
 
 use std::collections::BTreeMap;

@@ -160,7 +160,7 @@ pub fn resolve(
             .get("OUTBOXD_ENVIRONMENT")
             .filter(|name| !name.is_empty())
             .or(reader.string("environment")),
-        traces: collector(&reader),
+        traces: super::traces::collector(&reader, environment),
     };
     let (top, selected) = (&config.single_outbox(), overrides.outbox.as_deref());
     let context = outboxes::Context { environment, credentials: &defined, top, is_replaced, selected };
@@ -196,29 +196,6 @@ fn admin_address(reader: &Reader, from: &Source, text: &str) -> Option<SocketAdd
         reader.error("admin", why);
     }
     address
-}
-
-fn collector(reader: &Reader) -> Option<String> {
-    let address = reader.string("traces")?;
-    if address.contains('@') {
-        // The error does not quote the address, which may hold a password.
-        reader
-            .error("traces", "must not contain a user or a password; put credentials into OTEL_EXPORTER_OTLP_HEADERS");
-        return None;
-    }
-    let uri = address.parse::<http::Uri>().ok();
-    if !uri.is_some_and(|uri| {
-        matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some_and(|host| !host.is_empty())
-    }) {
-        reader.error(
-            "traces",
-            format!("{address:?} is not the address of a collector; write one such as \"http://127.0.0.1:4318\""),
-        );
-    }
-    if !cfg!(feature = "otel") {
-        reader.error("traces", "needs an outboxd that was built with its feature \"otel\"; remove the key");
-    }
-    Some(address)
 }
 
 fn relay(reader: &Reader) -> RelayOptions {

@@ -102,6 +102,7 @@ const GROUPS: &[(&str, &[Metric])] = &[
             "1 while the database notifies this relay of new messages, 0 while the relay only polls"),
         Metric(Counter, "outboxd_wakes_total{source}", "Times the relay woke up to claim, by source: notify or poll"),
         Metric(Counter, "outboxd_log_lines_dropped_total", "Log lines dropped because stderr was not read fast enough"),
+        Metric(Counter, "outboxd_spans_dropped_total{reason}", "Spans lost, by reason: queue_full or export_failed"),
     ]),
 ];
 

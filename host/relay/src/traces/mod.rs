@@ -3,6 +3,7 @@
 
 mod client;
 mod headers;
+mod queue;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use outboxd_core::{Claim, Outcome};
 const PATH: &str = "/v1/traces";
 const TRACEPARENT: &str = "traceparent";
 
-/// Name of this service in the spans.
+/// The scope of the spans, and the default name of their service.
 const SCOPE: &str = "outboxd";
 
 /// Collects spans and sends them to a collector.
@@ -42,8 +43,12 @@ impl Traces {
     /// Like [`Traces::start`], with other certificate authorities.
     pub fn start_with_tls(collector: &str, tls: CollectorTls) -> Result<Traces, String> {
         headers::check_environment();
-        // Vendors document their endpoint both with and without the path.
-        let endpoint = format!("{}{PATH}", collector.trim_end_matches('/').trim_end_matches(PATH));
+        let endpoint = match std::env::var("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") {
+            // This variable is a complete URL.
+            Ok(url) if url == collector => url,
+            // Vendors document their endpoint both with and without the path.
+            _ => format!("{}{PATH}", collector.trim_end_matches('/').trim_end_matches(PATH)),
+        };
         let exporter = SpanExporter::builder()
             .with_http()
             .with_protocol(Protocol::HttpJson)
@@ -52,8 +57,17 @@ impl Traces {
             .build()
             .map_err(|error| format!("traces: {error}"))?;
         let version = KeyValue::new("service.version", env!("CARGO_PKG_VERSION"));
-        let resource = Resource::builder().with_service_name(SCOPE).with_attribute(version).build();
-        Ok(Traces(SdkTracerProvider::builder().with_batch_exporter(exporter).with_resource(resource).build()))
+        let service = std::env::var("OTEL_SERVICE_NAME").ok().filter(|name| !name.is_empty());
+        let resource = Resource::builder()
+            .with_service_name(service.unwrap_or_else(|| SCOPE.into()))
+            .with_attribute(version)
+            .build();
+        Ok(Traces(
+            SdkTracerProvider::builder()
+                .with_span_processor(queue::in_front_of(exporter))
+                .with_resource(resource)
+                .build(),
+        ))
     }
 
     /// Wraps `handlers`, so that each attempt has a span.

@@ -88,7 +88,10 @@ impl Connection {
                     return Ok(response);
                 }
                 Break(Err(mut error)) => {
-                    let cause = failure::of_exchange(error.error(), "before it responded");
+                    let cause = match self.progress.is_http2() {
+                        true => EgressError::Protocol(failure::ONLY_HTTP2.into()),
+                        false => failure::of_exchange(error.error(), "before it responded"),
+                    };
                     return Err(match error.take_message() {
                         Some(request) => SendError::Unwritten(Box::new(request.map(TrackedBody::into_inner)), cause),
                         None => SendError::Failed(cause),

@@ -15,6 +15,8 @@ use crate::guard::destination::Host;
 /// An error lists this many of a certificate's names.
 const NAMES_MAX: usize = 3;
 const NOT_TLS: &str = "the target does not speak TLS on this port; check the port, or use http://";
+pub(super) const ONLY_HTTP2: &str =
+    "the target speaks only HTTP/2; enable HTTP/1.1 there, or put a proxy in front of it";
 const NO_COMMON_PROTOCOL: &str =
     "the target must offer TLS 1.2 or 1.3 with an ECDHE key exchange and AES-GCM or ChaCha20";
 
@@ -116,7 +118,9 @@ fn describe_alert(alert: AlertDescription) -> String {
         }
         AlertDescription::ProtocolVersion | AlertDescription::InsufficientSecurity => NO_COMMON_PROTOCOL,
         AlertDescription::UnrecognisedName => "the target does not serve this name",
-        AlertDescription::NoApplicationProtocol => "the target does not offer HTTP/1.1",
+        AlertDescription::NoApplicationProtocol => {
+            "the target does not offer HTTP/1.1; enable it there, or put a proxy in front of it"
+        }
         AlertDescription::InternalError => {
             "the target reported an internal error; it may lack a certificate for this name"
         }

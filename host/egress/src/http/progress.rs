@@ -16,6 +16,9 @@ use super::receipt::RawStatus;
 use super::resend::REQUEST_BYTES_MAX;
 use crate::call::error::EgressError;
 
+/// The length of the header of an HTTP/2 frame.
+const FRAME_HEADER_BYTES: usize = 9;
+
 /// A request of more bytes may wait in socket buffers long after it was written.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
@@ -30,6 +33,8 @@ struct Current {
     /// None until the first byte of the request is written: earlier bytes are no response to it.
     response: Option<RawStatus>,
     is_reset: bool,
+    /// The first bytes that the target sent on this connection.
+    opening: Vec<u8>,
     resend: Resend,
     /// The bytes of the request so far, while a resend is possible. The allocation is reused.
     copy: Vec<u8>,
@@ -130,6 +135,8 @@ impl Progress {
     pub(crate) fn note_read(&self, bytes: &[u8]) {
         let mut current = self.0.lock();
         current.resend = Resend::Impossible;
+        let missing = FRAME_HEADER_BYTES - current.opening.len();
+        current.opening.extend(bytes.iter().take(missing));
         if let Some(response) = &mut current.response {
             response.scan(bytes);
         }
@@ -161,6 +168,11 @@ impl Progress {
             Upload::Failed(error) => Some(error.clone()),
             _ => None,
         }
+    }
+
+    /// Returns whether the target began with HTTP/2's frame SETTINGS or GOAWAY.
+    pub(crate) fn is_http2(&self) -> bool {
+        matches!(self.0.lock().opening[..], [0, _, _, 4 | 7, 0, 0, 0, 0, 0])
     }
 
     /// The final status of the response, even if the rest of its head is invalid.

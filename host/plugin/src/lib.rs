@@ -26,6 +26,7 @@ mod guest;
 mod imports;
 mod limits;
 mod one_plugin;
+mod order_check;
 mod outboxes;
 mod plugin_host;
 mod plugin_info;

@@ -12,6 +12,8 @@ pub struct ManifestExtras {
     pub endpoint_options: EndpointOptions,
     /// `grants.read_secrets`: the secrets whose values the plugin may read.
     pub read_secrets: Vec<String>,
+    /// The manifest says `ordered = false`, rather than leaving the key out.
+    pub declines_order: bool,
     /// `limits.pacing`. By default, it is on with automatic concurrency.
     pub pacing: Option<bool>,
     /// `limits.shared`: the name of a limit in outboxd.toml.
@@ -30,6 +32,7 @@ impl ManifestExtras {
             dead_letter_topic: dead_letter::read(reader),
             endpoint_options: endpoint_options::read(reader),
             read_secrets: reader.section("grants").strings("read_secrets").unwrap_or_default(),
+            declines_order: reader.bool("ordered") == Some(false),
             pacing: limits.bool("pacing"),
             shared_limit: limits.string("shared").map(Into::into),
         }

@@ -20,6 +20,7 @@ impl wit::Host for CallState {
             (Some(_), Some(_)) => String::new(),
             (Some(_), None) => return Err(Halt::Denied(NEEDS_ID.into()).into()),
         };
+        self.call.check_kafka_order(&broker, std::slice::from_ref(&message));
         Ok(self.send_in_step(step, &broker, message).await.map_err(to_wit))
     }
 
@@ -36,6 +37,7 @@ impl wit::Host for CallState {
         if messages.iter().any(|message| message.id.is_none()) {
             return Err(Halt::Denied(NEEDS_ID.into()).into());
         }
+        self.call.check_kafka_order(&broker, &messages);
         let messages = messages.into_iter().map(from_wit).collect();
         let sent = self.call.egress.send_all_to_broker(&broker, messages, &mut self.call.send_ids).await;
         Ok(sent.into_iter().map(|sent| sent.map_err(to_wit)).collect())

@@ -51,6 +51,7 @@ impl CallState {
         let headers = request.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes()));
         let url = self.call.egress.shown_url(&request.url);
         self.call.sent_keys().note(&request.method, &url, headers);
+        self.call.check_fifo_order(request);
     }
 
     /// Waits for the request `id`, or for any.

@@ -1,5 +1,7 @@
 //! The interface `wasi:logging`.
 
+use std::time::Duration;
+
 use outboxd_core::one_line;
 
 use crate::runtime::bindings::wasi::logging::logging;
@@ -23,6 +25,9 @@ impl logging::Host for CallState {
         match context.as_str() {
             "outboxd:warning" if is_short => _ = self.call.diagnostics.warning.get_or_insert_with(redacted),
             "outboxd:place" if is_short => self.call.diagnostics.place = Some(redacted()),
+            "outboxd:throttled" if is_short => {
+                self.call.egress.report_throttled(message.parse().ok().map(Duration::from_millis));
+            }
             _ => self.output.log(level, &context, &message),
         }
         Ok(())

@@ -13,6 +13,7 @@ pub(crate) mod halt;
 mod http;
 pub(crate) mod linker;
 mod logging;
+mod ordered_targets;
 pub(crate) mod outbox;
 pub(crate) mod requests;
 pub(crate) mod secrets;

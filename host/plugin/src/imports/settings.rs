@@ -12,6 +12,7 @@ impl Host for CallState {
         Ok(match key.as_str() {
             "outboxd:secrets" => Some(self.call.signing.granted_names().join("\n")),
             "outboxd:cpu-spent" => self.call.diagnostics.poll_cpu(&self.call.bounds.cpu).then(String::new),
+            "outboxd:kafka-options" => Some(String::new()),
             _ => self.settings.get(&key).cloned(),
         })
     }

@@ -16,6 +16,7 @@ use super::{built_in, overrides};
 use crate::cache::Cache;
 use crate::compile::{Content, check_kind};
 use crate::manifest::{Manifest, ManifestExtras, Profile, inserting_key};
+use crate::order_check::OrderCheck;
 use crate::rejection::Rejection;
 use crate::runtime::engine::is_nearly_full;
 use crate::runtime::threads::while_loading;
@@ -199,6 +200,9 @@ async fn instantiate(
     code.setup.gateway = code.setup.gateway.with_endpoints(extras.endpoint_options.clone());
     if builtin::reuses_instances_by_default(text) {
         code.setup.reuse = Reuse::Stateless;
+    }
+    if !extras.declines_order {
+        code.setup.order_check = Some(OrderCheck::new(name, manifest.order, &sandbox.order_warnings));
     }
     code.setup.secrets.readable = extras.read_secrets.clone().into();
     if let Some(secret) = code.setup.secrets.readable.iter().find(|secret| !sandbox.secrets.readable().contains(secret))

@@ -33,6 +33,7 @@ use crate::imports::requests::Requests;
 use crate::imports::secrets::{GrantedSecrets, Signing};
 use crate::imports::wasi_http::EgressHooks;
 use crate::limits::Limits;
+use crate::order_check::OrderCheck;
 
 /// The resources that a guest may hold at once, on either side.
 pub(crate) const HANDLES_MAX: usize = 4096;
@@ -57,6 +58,8 @@ pub(crate) struct CallSetup {
     pub(crate) publish: Arc<PublishGrant>,
     pub(crate) subscriptions: Vec<Subscription>,
     pub(crate) topics: Vec<TopicPattern>,
+    /// None if the manifest says `ordered = false`.
+    pub(crate) order_check: Option<Arc<OrderCheck>>,
 }
 
 impl CallSetup {
@@ -109,6 +112,7 @@ pub(crate) struct Call {
     pub(crate) follow_ups: FollowUps,
     pub(crate) signing: Signing,
     pub(crate) send_ids: SendIds,
+    pub(crate) order_check: Option<Arc<OrderCheck>>,
     pub(crate) requests: Requests<Response>,
     wasi_http: EgressHooks,
 }
@@ -147,6 +151,8 @@ impl Call {
     }
 
     fn new(setup: &CallSetup, gateway: Arc<Gateway>, redactor: Redactor, input: CallInput) -> Call {
+        // Test cases and dry runs bring their own gateway.
+        let order_check = setup.order_check.clone().filter(|_| Arc::ptr_eq(&gateway, &setup.gateway));
         let CallInput { claim, batch, bounds, checkpoints, outbox, recipient } = input;
         let egress = CallEgress::new(gateway, &setup.limits, redactor, claim.clone(), recipient);
         if let Some(pacing) = &bounds.pacing {
@@ -165,6 +171,7 @@ impl Call {
             follow_ups: FollowUps::new(setup.publish.clone()),
             signing: Signing::new(setup.secrets.clone()),
             send_ids: SendIds::default(),
+            order_check,
             requests: Requests::new(&setup.limits),
             wasi_http: EgressHooks::new(egress.clone()),
             egress,

@@ -84,6 +84,7 @@ impl GuestCode {
             secrets: GrantedSecrets { names, readable: Arc::default(), all: sandbox.secrets.clone() },
             gateway: sandbox.gateway(manifest, sandbox.secrets.clone()),
             clock_start: None,
+            order_check: None,
             publish: Arc::new(PublishGrant {
                 topics: manifest.publish.clone(),
                 limits: manifest.limits.clone(),

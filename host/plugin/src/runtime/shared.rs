@@ -20,6 +20,7 @@ use super::ticker::Ticker;
 use crate::compile::Compiler;
 use crate::imports::linker::linker;
 use crate::manifest::{Manifest, Profile};
+use crate::order_check::OrderWarnings;
 
 /// The settings of a sandbox.
 #[derive(Clone)]
@@ -94,6 +95,7 @@ pub(crate) struct Sandbox {
     /// Permits for batch calls beyond each plugin's first. The relay counts a full batch as one slot, but its messages
     /// may go out in several partial ones, which must not exhaust the pool of instances.
     pub(crate) further_batch_calls: Semaphore,
+    pub(crate) order_warnings: Arc<OrderWarnings>,
     pub(crate) threads: GuestThreads,
     pub(crate) ticker: Ticker,
 }
@@ -122,6 +124,7 @@ impl Sandbox {
             idle_instances: Arc::new(Semaphore::new(options.slots)),
             idle_built_ins: Arc::new(Semaphore::new(options.slots.min(IDLE_BUILT_INS_MAX))),
             pool_pressure: Arc::default(),
+            order_warnings: Arc::default(),
             further_batch_calls: Semaphore::new(options.slots / 2),
             threads: GuestThreads::start(threads)
                 .map_err(|error| format!("cannot start the threads for plugins: {error}"))?,

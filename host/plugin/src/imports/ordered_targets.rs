@@ -1,0 +1,79 @@
+//! Recognizes the sends whose consumers expect each key in order: to Kafka, and to FIFO queues and topics of AWS.
+
+use outboxd_brokers::Protocol;
+use outboxd_core::Message;
+
+use crate::runtime::bindings::outboxd::plugin::brokers::Outgoing;
+use crate::runtime::bindings::outboxd::plugin::http::Request;
+use crate::runtime::call_state::Call;
+
+impl Call {
+    pub(super) fn check_kafka_order(&self, broker: &str, sends: &[Outgoing]) {
+        let Some(check) = &self.order_check else { return };
+        if sends.iter().all(|send| send.key.is_none()) || self.egress.protocol_of(broker) != Some(Protocol::Kafka) {
+            return;
+        }
+        let common = self.message_of_only_topic();
+        for send in sends.iter().filter(|send| send.key.is_some()) {
+            let source = common.or_else(|| {
+                let id: uuid::Uuid = send.id.as_ref()?.parse().ok()?;
+                self.messages().find(|message| message.id.0 == id)
+            });
+            check.note(|| format!("the Kafka topic {:?} of broker {broker:?}", send.destination), source);
+        }
+    }
+
+    pub(super) fn check_fifo_order(&self, request: &Request) {
+        let Some(check) = self.order_check.as_ref().filter(|_| is_for_sqs_or_sns(&request.headers)) else { return };
+        if self.messages().any(|message| message.key.is_some())
+            && let Some(name) = fifo_name(&request.body)
+        {
+            check.note(|| format!("the FIFO destination {name:?}"), self.message_of_only_topic());
+        }
+    }
+
+    fn messages(&self) -> impl Iterator<Item = &Message> {
+        self.batch.as_deref().unwrap_or(self.claim.as_slice()).iter().map(|claim| &claim.message)
+    }
+
+    /// Returns any message of the call, unless they differ in their topics.
+    fn message_of_only_topic(&self) -> Option<&Message> {
+        self.messages().next().filter(|first| self.messages().all(|message| message.topic == first.topic))
+    }
+}
+
+/// The service is named in the host's placeholder for a signature, and in a signature of an AWS SDK.
+fn is_for_sqs_or_sns(headers: &[(String, String)]) -> bool {
+    let mut signatures = headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("authorization"));
+    signatures.any(|(_, value)| value.split([':', '/']).any(|part| matches!(part, "sqs" | "sns")))
+}
+
+/// Reads a request's queue or topic, from JSON or a form.
+fn fifo_name(body: &[u8]) -> Option<&str> {
+    let body = str::from_utf8(body).ok().filter(|body| body.contains("MessageGroupId"))?;
+    let address = match body.split_once("\"QueueUrl\"") {
+        Some((_, rest)) => rest.split('"').nth(1)?,
+        None => {
+            body.split('&').find_map(|field| field.strip_prefix("TopicArn=").or(field.strip_prefix("QueueUrl=")))?
+        }
+    };
+    let name = ["/", ":", "%2F", "%3A"].into_iter().try_fold(address, |rest, separator| rest.rsplit(separator).next());
+    name.filter(|name| name.ends_with(".fifo"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_send_to_a_fifo_destination_has_a_name() {
+        for (body, expected) in [
+            (r#"{"MessageGroupId": "7", "QueueUrl": "https://a.test/1/orders.fifo"}"#, Some("orders.fifo")),
+            ("Action=Publish&TopicArn=arn%3Aaws%3A1%3Aorders.fifo&MessageGroupId=7", Some("orders.fifo")),
+            (r#"{"MessageBody":"{\"QueueUrl\":\"a.fifo\"}","MessageGroupId":"7","QueueUrl":"/1/fair"}"#, None),
+            (r#"{"QueueUrl":"https://a.test/1/orders.fifo"}"#, None),
+        ] {
+            assert_eq!(fifo_name(body.as_bytes()), expected, "{body}");
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Warns when a destination implies an order that the manifests don't keep.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use outboxd_core::{Lineage, Message, Order, safe_text};
+use parking_lot::Mutex;
+use tracing::warn;
+
+/// Messages can choose their destinations, so only this many are remembered, and only names of a plausible length.
+const DESTINATIONS_MAX: usize = 1000;
+const DESTINATION_BYTES_MAX: usize = 400;
+
+/// What a relay has seen and logged, across plugins and reloads.
+#[derive(Default)]
+pub(crate) struct OrderWarnings {
+    unordered_plugins: Mutex<HashSet<String>>,
+    destinations: Mutex<HashMap<String, FedBy>>,
+}
+
+enum FedBy {
+    One(String),
+    Several,
+}
+
+/// Checks the sends of one plugin version.
+pub(crate) struct OrderCheck {
+    plugin: String,
+    is_ordered: bool,
+    warnings: Arc<OrderWarnings>,
+}
+
+impl OrderCheck {
+    pub(crate) fn new(plugin: &str, order: Order, warnings: &Arc<OrderWarnings>) -> Arc<OrderCheck> {
+        let is_ordered = matches!(order, Order::ByKey { .. });
+        Arc::new(OrderCheck { plugin: plugin.into(), is_ordered, warnings: warnings.clone() })
+    }
+
+    /// Notes a keyed send. In a batch, the message that it was made from may be unknown.
+    pub(crate) fn note(&self, destination: impl Fn() -> String, source: Option<&Message>) {
+        let plugin = &self.plugin;
+        let destination = || safe_text(&destination(), DESTINATION_BYTES_MAX);
+        if !self.is_ordered {
+            if self.warnings.unordered_plugins.lock().insert(plugin.clone()) {
+                warn!(
+                    %plugin,
+                    "plugin {plugin} sends keyed messages to {} without order; set ordered = true in {plugin}.toml and \
+                     publish with a key, or set ordered = false to accept that",
+                    destination()
+                );
+            }
+        } else if let Some(topic) = source.map(published_topic)
+            && let Some(other) = self.warnings.other_topic(destination(), topic)
+        {
+            warn!(
+                %plugin,
+                "the ordered topics {other:?} and {topic:?} both feed {}, but order holds only within a topic; publish \
+                 all messages of a key to one topic",
+                destination()
+            );
+        }
+    }
+}
+
+impl OrderWarnings {
+    /// Returns another topic that feeds `destination`, at most once for each destination.
+    fn other_topic(&self, destination: String, topic: &str) -> Option<String> {
+        let mut destinations = self.destinations.lock();
+        if destinations.len() >= DESTINATIONS_MAX && !destinations.contains_key(&destination) {
+            return None;
+        }
+        let fed_by = destinations.entry(destination).or_insert_with(|| FedBy::One(topic.into()));
+        let other = match fed_by {
+            FedBy::One(other) if other != topic => other.clone(),
+            _ => return None,
+        };
+        *fed_by = FedBy::Several;
+        Some(other)
+    }
+}
+
+/// A copy counts under its original's topic, since a renamed subscriber keeps the order between its two names.
+fn published_topic(message: &Message) -> &str {
+    match Lineage::of(message) {
+        Lineage::Copy { of, .. } => of.topic,
+        _ => &message.topic,
+    }
+}

@@ -2,7 +2,7 @@
 // Inserts each message's payload as a row into a table of ClickHouse, over its HTTP interface.
 import { idempotencyKey } from 'outboxd:plugin/context@1.2.0';
 import { get as settingOf } from 'wasi:config/store@0.2.0-rc.1';
-import { cancel, request, retry, secret, setting } from 'outboxd';
+import { cancel, request, retry, secret, setting, throttled } from 'outboxd';
 
 /** @param {import('outboxd').Message} message */
 export function handle(message) {
@@ -66,6 +66,7 @@ function send(rows, token, isBatch, isAlone = false) {
   const reason = `ClickHouse responded with ${answer.status}: ${answer.text.slice(0, 300).trim()}`;
   // The other errors with code 252 mean overload, which smaller inserts would make worse.
   const isTooLarge = answer.status === 413 || (code === '252' && answer.text.includes('Too many partitions'));
+  if (THROTTLES.has(Number(code)) && !isTooLarge) throw throttled(reason, answer.retryAfterMs);
   // Code 32 also means that a shard has closed its connection.
   const isWrong = ROW_IS_WRONG.has(Number(code)) && !answer.text.includes('while receiving packet from');
   // Asynchronous inserts share a flush, and each gets its error. Only an insert of their own shows whether these rows caused it.
@@ -125,6 +126,12 @@ function target(url, query, id) {
 function exceptionOf({ headers, text }) {
   return headers.find(([name]) => name === 'x-clickhouse-exception-code')?.[1] ?? /Code: (\d+)\. DB::Exception/.exec(text)?.[1];
 }
+
+const THROTTLES = new Set([
+  201, // QUOTA_EXCEEDED
+  202, // TOO_MANY_SIMULTANEOUS_QUERIES
+  252, // TOO_MANY_PARTS
+]);
 
 /** Errors that the row itself causes. All others (no such table, wrong key, overload) can go away. */
 const ROW_IS_WRONG = new Set([

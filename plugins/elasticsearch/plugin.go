@@ -115,6 +115,9 @@ func judge(answer outboxd.Answer) error {
 		return outboxd.Retry(0, "Elasticsearch responded %d without confirming the document: %s", said.Status, answer.Body)
 	case said.Status == 409 && said.Error.Type == "version_conflict_engine_exception":
 		return nil
+	// The relay sees only the status line, which a proxy may have changed.
+	case said.Status == 429 && answer.Status != 429:
+		return outboxd.Throttled(answer.RetryAfter(), "Elasticsearch responded with %d: %s", said.Status, answer.Body)
 	case bytes.Contains(answer.Body, []byte("_id must be unset")):
 		return outboxd.Retry(0, "a time series index rejects the message's ID, which prevents duplicates; use another kind of index")
 	case said.Status == 413, said.Status == 400 && isOfTheDocument(said.Error.Type, said.Error.Reason):

@@ -56,9 +56,23 @@ declare module 'outboxd' {
   // biome-ignore lint/suspicious/noConfusingVoidType: a function without `return` has this type
   export type BatchResult = void | (Outcome | void)[] | PromiseSettledResult<Outcome | void>[];
 
-  export interface SendOptions {
-    /** Kafka chooses the partition by it. */
-    key?: string | number;
+  /** Other brokers refuse a message with these options. */
+  export interface KafkaOptions {
+    /** Defaults to the key's partition. */
+    partition?: number;
+    /** The record's timestamp, since the epoch. Defaults to the time of sending. */
+    timestampMs?: number;
+    /** `json` writes the key as Kafka Connect's `JsonConverter` writes a string. `hex` decodes it to bytes. */
+    keyConverter?: 'string' | 'json' | 'hex';
+    /** The JSON text of the schema, for a `JsonConverter` with `schemas.enable`. */
+    keySchema?: string;
+    valueConverter?: 'string' | 'json';
+    valueSchema?: string;
+  }
+
+  export interface SendOptions extends KafkaOptions {
+    /** Kafka chooses the partition by it. Only Kafka takes bytes that are not UTF-8. */
+    key?: string | number | Uint8Array;
     /** The ID for deduplication. Defaults to the step's idempotency key KEY, then KEY-2 and KEY-3. */
     id?: string;
     headers?: Headers | [string, string][];
@@ -90,6 +104,11 @@ declare module 'outboxd' {
 
   /** Throw the result to retry the message after `afterMs`, or after the topic's backoff delay. */
   export function retry(reason: unknown, afterMs?: number): Failure;
+  /**
+   * Like `retry`, and tells the relay that the target throttled your latest request, which had no effect. Call it before the next
+   * request. The relay recognizes HTTP 429 by itself.
+   */
+  export function throttled(reason: unknown, afterMs?: number): Failure;
   /** Throw the result to dead-letter the message, with `reason` as its error. */
   export function cancel(reason: unknown): Failure;
 
@@ -204,6 +223,8 @@ declare module 'outboxd/testing' {
     saved: Json;
     logs: string[];
     warnings: string[];
+    /** Whether the handler has called `throttled`. */
+    throttled: boolean;
   }
 
   /** Makes one attempt. If the handler's top level reads settings, pass `import('./orders.ts')` instead of the function. */

@@ -60,6 +60,8 @@ function fill(template, message) {
     return path.split('.').reduce((inner, name) => inner?.[name], json);
   };
   return template.replace(/\{([^{}]+)\}/g, (_, path) => {
+    if (path === 'lbrace') return '{';
+    if (path === 'rbrace') return '}';
     const value = Object.hasOwn(own, path) ? own[path] : field(path);
     return escaped(typeof value === 'object' && value ? JSON.stringify(value) : String(value ?? ''));
   });

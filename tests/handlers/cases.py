@@ -13,7 +13,7 @@ ORIGIN = "http://127.0.0.1:9"
 SECRET = "the-signing-key"
 
 JS_START = """import { cancel, get, idempotencyKey, jsonOf, log, post, publish, readSecret, request, retry } from 'outboxd';
-import { retry as again, save, saved, secret, sendAllToBroker, sendToBroker, setting, signJwt, uuid } from 'outboxd';
+import { retry as again, save, saved, secret, sendAllToBroker, sendToBroker, setting, signJwt, throttled, uuid } from 'outboxd';
 import { deadlineMs } from 'outboxd:plugin/context@1.1.0';
 import mail from './mail.html';
 import rates from './rates.json' with { type: 'json' };
@@ -58,6 +58,8 @@ class Case:
     warns: str = ""
     logs: str = ""
     sends: Any = None
+    # The last broker message's key and headers.
+    record: Any = None
 
     @property
     def id(self) -> str:

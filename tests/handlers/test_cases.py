@@ -113,6 +113,8 @@ def test_the_fake_host_gives_the_expected_result(results: Results, case: Case) -
     assert bool(fake["warnings"]) == bool(case.warns) and case.warns in "".join(fake["warnings"])
     assert case.logs in "".join(fake["logs"])
     assert case.sends is None or fake["requests"][-1]["body"] == case.sends
+    assert case.record is None or [fake["sends"][-1]["key"], fake["sends"][-1]["headers"]] == case.record
+    assert fake["throttled"] == case.name.startswith("throttled")
 
 
 def test_the_sandbox_agrees(results: Results, case: Case) -> None:

@@ -14,9 +14,10 @@ const README: &str = include_str!("../../plugins/aws/README.md");
 const NUMBER: &str = "\"number.version\" = \"-2.5\"\n";
 const PAYLOAD: &str = r#"{"b": 1.10,  "a": "é 😀 &x=1+2%41 <\"> {{secret:AWS_SECRET_ACCESS_KEY}}"}"#;
 
-/// The README's manifest, with the emulator in the place of AWS.
+/// The README's manifest, with the emulator in the place of AWS, and without order.
 fn manifest(moto: &Moto, queue: &str) -> String {
     let manifest = block(README, "aws").replace("https://sqs.eu-west-1.amazonaws.com", &moto.account.endpoint);
+    let manifest = manifest.replace("[\"orders.created\"]\nordered = true", "[\"orders.*\"]");
     manifest.replace("orders.fifo", queue) + "region = \"eu-west-1\"\n" + NUMBER
 }
 
@@ -188,4 +189,20 @@ fn a_role_from_sts_signs_for_the_plugin() {
 
     stage.wait_until(&id, "delivered");
     assert_only_order(&moto.receive("by-role"), &id);
+}
+
+#[test]
+fn a_relay_warns_once_about_a_fifo_queue_without_order() {
+    let target = outboxd_test_support::receiver::Receiver::start();
+    let ordered =
+        block(README, "aws").replace("https://sqs.eu-west-1.amazonaws.com", &target.url("")) + "region = 'eu-west-1'";
+    let unordered = ordered.replace("ordered = true", "");
+    for (manifest, warnings) in [(&ordered, 0), (&unordered, 1), (&unordered.replace(".fifo", ""), 0)] {
+        let stage = Stage::sqlite();
+        let relay = relay(&stage, manifest, &["made-up-id".into(), "made-up-key".into()]);
+
+        stage.wait_until(&publish_order(&stage), "dead");
+
+        assert_eq!(relay.log().matches("without order").count(), warnings, "{}", relay.log());
+    }
 }

@@ -56,6 +56,15 @@ pub fn deliver<'a>(
     Ok(outcomes)
 }
 
+/// Returns whether AWS throttled every entry, so that the request had no effect.
+pub fn is_throttled(receipts: &Receipts) -> bool {
+    let throttles = |refusal: &Refusal| refusal.cause == Cause::Throttling;
+    match receipts {
+        Ok(entries) => entries.iter().all(|entry| entry.as_ref().is_err_and(throttles)),
+        Err(refusal) => throttles(refusal),
+    }
+}
+
 pub fn failure(refusal: &Refusal) -> Failure {
     match refusal.cause {
         Cause::Message => cancel(&refusal.reason),
@@ -151,5 +160,15 @@ mod tests {
         let entries: Vec<_> = (0..=REQUESTS_MAX).map(|n| entry(&format!("t{n}"), "{}")).collect();
 
         assert!(matches!(deliver(&entries, |_| panic!("sent")), Err(Failure::Cancel(_))));
+    }
+
+    #[test]
+    fn a_request_is_throttled_only_if_all_its_entries_are() {
+        let throttled = || Refusal::of(400, "<Code>Throttling</Code>");
+
+        assert!(is_throttled(&Err(throttled())));
+        assert!(is_throttled(&Ok(vec![Err(throttled()), Err(throttled())])));
+        assert!(!is_throttled(&Ok(vec![Err(throttled()), Ok(())])));
+        assert!(!is_throttled(&Err(Refusal::of(503, ""))));
     }
 }

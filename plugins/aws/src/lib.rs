@@ -12,7 +12,7 @@ mod target;
 
 use outboxd_lean as _;
 use outboxd_placeholders::Fields;
-use outboxd_plugin::{Failure, Message, Outcomes, cancel, context, http, retry, secret};
+use outboxd_plugin::{Failure, Message, Outcomes, cancel, context, http, report_throttled, retry, secret};
 
 use crate::batch::{Entry, Receipts};
 use crate::outgoing::Outgoing;
@@ -30,6 +30,7 @@ fn deliver(message: &Message) -> Result<(), Failure> {
     let entry = entry(message, &settings, context::traceparent())?;
     send(&entry, &settings)?.map_err(|refusal| {
         if refusal.cause == Cause::Throttling {
+            report_throttled(None);
             context::pause_key(REST_MS);
         }
         batch::failure(&refusal)
@@ -39,9 +40,15 @@ fn deliver(message: &Message) -> Result<(), Failure> {
 fn deliver_all(messages: &[Message]) -> Result<Outcomes, Failure> {
     let settings = settings()?;
     let entries = messages.iter().map(|message| entry(message, &settings, message.traceparent().map(Into::into)));
-    batch::deliver(&entries.collect::<Vec<_>>(), |entries| match entries {
-        [entry] => Ok(send(entry, &settings)?.map(|()| vec![Ok(())])),
-        _ => send_all(entries, &settings),
+    batch::deliver(&entries.collect::<Vec<_>>(), |entries| {
+        let receipts = match entries {
+            [entry] => send(entry, &settings)?.map(|()| vec![Ok(())]),
+            _ => send_all(entries, &settings)?,
+        };
+        if batch::is_throttled(&receipts) {
+            report_throttled(None);
+        }
+        Ok(receipts)
     })
 }
 

@@ -1,8 +1,10 @@
 //! Sends each message to a broker of the relay, as it is or as a CloudEvent. Only this file touches the host: `cargo test` tries the
 //! others on any machine.
 
+mod compact;
 mod data;
 mod event;
+mod kafka;
 mod outgoing;
 mod properties;
 mod settings;

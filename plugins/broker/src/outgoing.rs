@@ -4,8 +4,10 @@ use outboxd_placeholders::{CONTENT_TYPE_HEADER, Fields, Template};
 use outboxd_plugin::Message;
 use outboxd_plugin::broker::{Outgoing, Protocol};
 
+use crate::compact::compact;
 use crate::data::Data;
 use crate::event::{Event, structured_header};
+use crate::kafka;
 use crate::properties::is_property;
 use crate::settings::{Format, Settings};
 
@@ -28,10 +30,11 @@ pub fn outgoing(
         remove(&mut headers, CONTENT_TYPE_HEADER);
         replace(&mut headers, [("content-type".into(), content_type.into())]);
     }
-    if protocol == Protocol::Amqp {
-        // Only the manifest sets properties: an expiration from a producer's header would let RabbitMQ drop the message.
-        headers.iter_mut().filter(|(name, _)| is_property(name)).for_each(|(name, _)| name.insert_str(0, "header-"));
-    }
+    // Only the manifest sets these: an expiration from a producer's header would let RabbitMQ drop the message.
+    let is_reserved =
+        |name: &str| name.starts_with(kafka::HEADER_PREFIX) || (protocol == Protocol::Amqp && is_property(name));
+    headers.iter_mut().filter(|(name, _)| is_reserved(name)).for_each(|(name, _)| name.insert_str(0, "header-"));
+    headers.extend(settings.kafka.headers(&fields));
     replace(&mut headers, traceparent.map(|parent| ("traceparent".into(), parent)));
     for (name, value) in settings.headers.iter().chain(&settings.properties) {
         replace(&mut headers, [(name.clone(), value.text(&fields)?)]);
@@ -49,21 +52,27 @@ pub fn outgoing(
         declared => Data::of(payload, declared),
     };
     let event = || Event::of(&fields, message.created_at_ms, data(), settings);
+    let is_tombstone = settings.tombstones && !message.is_binary() && is_null(payload, declared.as_deref());
+    let payload = if settings.compact_json && data() == Data::Json { compact(payload) } else { payload.clone() };
     let body = match settings.format {
-        Format::Raw => payload.clone(),
+        Format::Raw => payload,
         Format::Binary => {
             // Receivers tell the modes apart by this header, also on NATS, where the event does not set it.
             remove(&mut headers, "content-type");
             replace(&mut headers, event()?.headers(protocol));
-            payload.clone()
+            payload
         }
         Format::Structured => {
             replace(&mut headers, [structured_header(protocol)]);
-            event()?.around(payload)
+            event()?.around(&payload)
         }
     };
-    let is_tombstone = settings.tombstones && !message.is_binary() && payload.trim_ascii() == b"null";
     Ok(Outgoing { destination, key, id: None, headers, body: (!is_tombstone).then_some(body) })
+}
+
+/// SQL's null in an adopted table arrives as an empty payload. In a format such as Protobuf, that is a valid message.
+fn is_null(payload: &[u8], content_type: Option<&str>) -> bool {
+    payload.trim_ascii() == b"null" || (payload.is_empty() && Data::of(b"null", content_type) == Data::Json)
 }
 
 /// Adds headers, each in place of those of its name.
@@ -248,5 +257,26 @@ mod tests {
         assert_eq!(values(&binary, "ce-datacontenttype"), ["text/plain"]);
         let event: serde_json::Value = serde_json::from_slice(&structured.body.unwrap()).unwrap();
         assert_eq!([&event["datacontenttype"], &event["data_base64"]], ["text/plain", "bnVsbA=="]);
+    }
+
+    #[test]
+    fn an_empty_payload_is_a_tombstone_unless_it_has_a_binary_type() {
+        let empty = Message { payload: vec![], ..order() };
+        let protobuf = Message { headers: pairs(&[("content-type", "application/x-protobuf")]), ..empty.clone() };
+
+        assert_eq!(sent(&empty, &[("tombstones", "true")], Protocol::Kafka).body, None);
+        assert_eq!(sent(&protobuf, &[("tombstones", "true")], Protocol::Kafka).body, Some(vec![]));
+    }
+
+    #[test]
+    fn a_records_options_come_from_the_settings_and_only_for_kafka() {
+        let message = Message { headers: pairs(&[("outboxd:kafka-partition", "1")]), ..order() };
+        let settings = [("partition", "{header.absent}"), ("key_converter", "json")];
+
+        let sent = sent(&message, &settings, Protocol::Kafka);
+
+        let expected = [("header-outboxd:kafka-partition", "1"), ("outboxd:kafka-key-converter", "json")];
+        assert_eq!(sent.headers, pairs(&expected));
+        assert!(with_a_broker(&settings).unwrap().check_protocol(Protocol::Nats).unwrap_err().contains("for Kafka"));
     }
 }

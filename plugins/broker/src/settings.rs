@@ -3,9 +3,11 @@
 use outboxd_placeholders::Template;
 use outboxd_plugin::broker::Protocol;
 
+use crate::kafka::{self, KafkaSettings};
 use crate::properties::header_of;
 
-const KNOWN: &str = "broker, destination, key, header.NAME, property.NAME, format, source, type, subject, tombstones";
+const KNOWN: &str =
+    "broker, destination, key, header.NAME, property.NAME, format, source, type, subject, tombstones, compact_json";
 
 /// The form of a message on the broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,8 +41,11 @@ pub struct Settings {
     pub event_type: Option<Template>,
     /// `subject` of a CloudEvent. Default: none.
     pub subject: Option<Template>,
-    /// `tombstones`: the payload `null` is sent without a body.
+    /// `tombstones`: a payload that is `null` or empty is sent without a body.
     pub tombstones: bool,
+    /// `compact_json`: a JSON payload is sent without white space.
+    pub compact_json: bool,
+    pub kafka: KafkaSettings,
 }
 
 impl Settings {
@@ -57,22 +62,30 @@ impl Settings {
                 "source" => settings.source = Some(not_empty(&name, &value)?),
                 "type" => settings.event_type = Some(not_empty(&name, &value)?),
                 "subject" => settings.subject = Some(not_empty(&name, &value)?),
-                "tombstones" => settings.tombstones = tombstones(&value)?,
+                "tombstones" => settings.tombstones = boolean(&name, &value)?,
+                "compact_json" => settings.compact_json = boolean(&name, &value)?,
+                _ if kafka::NAMES.contains(&name.as_str()) => settings.kafka.add(name, value)?,
                 _ if name.starts_with("property.") => {
                     let header = header_of(&name["property.".len()..], &value)?;
                     settings.properties.push((header, template(&name, &value)?));
                 }
                 _ => match name.strip_prefix("header.").filter(|header| !header.is_empty()) {
                     Some(header) => settings.headers.push((header.into(), template(&name, &value)?)),
-                    None => return Err(format!("unknown setting {name:?}; known: {KNOWN}")),
+                    None => {
+                        return Err(format!("unknown setting {name:?}; known: {KNOWN}, {}", kafka::NAMES.join(", ")));
+                    }
                 },
             }
         }
         settings.check()?;
+        settings.kafka.check()?;
         Ok(settings)
     }
 
     pub fn check_protocol(&self, protocol: Protocol) -> Result<(), String> {
+        if let Some(name) = self.kafka.first_name().filter(|_| protocol != Protocol::Kafka) {
+            return Err(format!("setting `{name}` is for Kafka; for broker {:?}, leave it out", self.broker));
+        }
         if protocol == Protocol::Amqp || self.properties.is_empty() {
             return Ok(());
         }
@@ -87,6 +100,8 @@ impl Settings {
             Err("settings `source`, `type` and `subject` are for CloudEvents: set `format`, or leave them out")
         } else if self.format == Format::Structured && self.tombstones {
             Err("setting `tombstones` needs another `format`: a structured CloudEvent always has a body")
+        } else if self.format != Format::Raw && self.kafka.is_json("value_converter") {
+            Err("setting `value_converter` would make a CloudEvent unreadable: leave it or `format` out")
         } else {
             Ok(())
         }
@@ -118,8 +133,8 @@ fn format(value: &str) -> Result<Format, String> {
     }
 }
 
-fn tombstones(value: &str) -> Result<bool, String> {
-    value.parse().map_err(|_| format!("setting `tombstones` is {value:?}; it can be \"true\" or \"false\""))
+fn boolean(name: &str, value: &str) -> Result<bool, String> {
+    value.parse().map_err(|_| format!("setting `{name}` is {value:?}; it can be \"true\" or \"false\""))
 }
 
 #[cfg(test)]
@@ -147,6 +162,12 @@ pub mod tests {
             (&[("property.user_id", "a")], "unknown property \"user_id\""),
             (&[("property.priority", "high")], "from 0 to 255"),
             (&[("property.expiration", "5s")], "milliseconds"),
+            (&[("partition", "-1")], "a whole number from 0"),
+            (&[("timestamp_ms", "now")], "a placeholder"),
+            (&[("value_converter", "avro")], "\"string\" or \"json\""),
+            (&[("value_converter", "json"), ("value_schema", r#"{"type":"struct"}"#)], "the schema of a string"),
+            (&[("value_converter", "json"), ("format", "cloudevents-binary")], "unreadable"),
+            (&[("key_schema", r#"{"type":"string"}"#)], "requires key_converter"),
             (&[("source", "/shop")], "set `format`"),
             (&[("tombstones", "yes")], "\"true\" or \"false\""),
             (&[("tombstones", "true"), ("format", "cloudevents-structured")], "always has a body"),

@@ -21,8 +21,8 @@ interface Mention extends Lines {
   fate: Fate;
 }
 
-const CREATORS = ['retry', 'cancel', 'sendAllToBroker'];
-const NOT_THROWN = /(?<!\bthrow )\b(retry|cancel|sendAllToBroker)\s*([()]|as\b)/;
+const CREATORS = ['retry', 'throttled', 'cancel', 'sendAllToBroker'];
+const NOT_THROWN = /(?<!\bthrow )\b(retry|throttled|cancel|sendAllToBroker)\s*([()]|as\b)/;
 const INFIX = /^(as|in|instanceof|of|satisfies)$/;
 const CONTROL = /^(await|catch|for|if|switch|while)$/;
 const DROPS_RESULTS = /^(forEach|finally|queueMicrotask|setImmediate|setInterval|setTimeout)$/;

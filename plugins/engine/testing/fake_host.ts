@@ -55,9 +55,21 @@ function caught<T>(work: () => T): T | Error {
 }
 
 export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | 'headers'>): Call {
-  const effects: Call['effects'] = { requests: [], sends: [], published: [], saved: given.saved, logs: [], warnings: [] };
+  const effects: Call['effects'] = {
+    requests: [],
+    sends: [],
+    published: [],
+    saved: given.saved,
+    logs: [],
+    warnings: [],
+    throttled: false,
+  };
   const settings = new Map(Object.entries(given.settings ?? {}).map(([name, value]) => [name, String(value)]));
   const secrets = new Map(Object.entries(given.secrets ?? {}));
+  const reserved = new Map([
+    ['outboxd:secrets', [...secrets.keys()].join('\n')],
+    ['outboxd:kafka-options', ''],
+  ]);
   const traceparent = given.messages ? undefined : headerOf(headers, 'traceparent');
   const counts = new Map<string, number>();
   let checkpoint: string | undefined;
@@ -119,9 +131,12 @@ export function createCall(given: Given, { id, headers }: Pick<Message, 'id' | '
     traceparent: () => traceparent,
     outbox: () => undefined,
     pauseKey: () => rejectInBatch('pause a key'),
-    setting: (name) => (name === 'outboxd:secrets' ? [...secrets.keys()].join('\n') : settings.get(name)),
+    setting: (name) => reserved.get(name) ?? settings.get(name),
     settings: () => [...settings],
-    log: (_, context, text) => void (context === 'outboxd:warning' ? effects.warnings : effects.logs).push(text),
+    log(_, context, text) {
+      if (context === 'outboxd:throttled') effects.throttled = true;
+      else (context === 'outboxd:warning' ? effects.warnings : effects.logs).push(text);
+    },
     readSecret,
     hmacSha256,
     ed25519: hmacSha256,

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 /// A text of settings. A message's own values take the place of `{id}`, `{topic}`, `{key}`, `{outbox}` and `{header.NAME}`.
 /// Double braces, as in `{{secret:NAME}}`, are the host's to fill and stay as they are.
+/// `{lbrace}` and `{rbrace}` are literal braces, and so is one that opens a JSON object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Template(Vec<Piece>);
 
@@ -11,6 +12,8 @@ pub struct Template(Vec<Piece>);
 enum Piece {
     Text(String),
     Field(Field),
+    /// A literal opening brace. With a second one, it would begin a placeholder of the host.
+    Brace,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,18 +53,29 @@ impl<'a> Fields<'a> {
     }
 }
 
+const LITERAL_BRACE: &str = "write a literal brace as {lbrace}";
+
 impl Template {
     pub fn parse(text: &str) -> Result<Template, String> {
         let mut pieces = vec![];
         let mut rest = text;
         while let Some(at) = rest.find('{') {
             let (before, braced) = rest.split_at(at);
-            let closing = if braced.starts_with("{{") { "}}" } else { "}" };
-            let end = braced.find(closing).ok_or_else(|| format!("{text:?} has a brace that is not closed"))?;
-            let (braced, after) = braced.split_at(end + closing.len());
             pieces.push(Piece::Text(before.into()));
-            pieces.push(match closing {
-                "}" => Piece::Field(field(&braced[1..end])?),
+            if braced[1..].trim_start().starts_with(['"', '}']) {
+                pieces.push(Piece::Brace);
+                rest = &braced[1..];
+                continue;
+            }
+            let closing = if braced.starts_with("{{") { "}}" } else { "}" };
+            let end = braced
+                .find(closing)
+                .ok_or_else(|| format!("{text:?} has a brace that is not closed; {LITERAL_BRACE}"))?;
+            let (braced, after) = braced.split_at(end + closing.len());
+            pieces.push(match braced {
+                "{lbrace}" => Piece::Brace,
+                "{rbrace}" => Piece::Text("}".into()),
+                _ if closing == "}" => Piece::Field(field(&braced[1..end])?),
                 _ => Piece::Text(braced.into()),
             });
             rest = after;
@@ -82,7 +96,7 @@ impl Template {
 
     /// As plain text, with each value as it is. It is not for URLs and headers of HTTP, in which the host fills in secrets.
     pub fn text(&self, message: &Fields<'_>) -> Result<String, String> {
-        self.fill(message, |_, value| Ok(value.to_owned()))
+        self.fill(message, "{", |_, value| Ok(value.to_owned()))
     }
 
     /// As a URL. A template that is one place and nothing else takes the value for a whole URL (the host's guard looks at
@@ -94,7 +108,7 @@ impl Template {
                 value if value.contains("{{") => Err(format!("the message's {} is not a valid URL", field.name())),
                 value => Ok(value.into_owned()),
             },
-            _ => self.fill(message, |field, value| match value {
+            _ => self.fill(message, "%7B", |field, value| match value {
                 // They would climb out of the path they were put into.
                 "." | ".." => Err(format!("the message's {} is {value:?}, which fits in no URL", field.name())),
                 _ => Ok(percent_encoded(value, is_unreserved)),
@@ -104,7 +118,7 @@ impl Template {
 
     /// As a header's value.
     pub fn header(&self, message: &Fields<'_>) -> Result<String, String> {
-        self.fill(message, |field, value| {
+        let header = self.fill(message, "{", |field, value| {
             // Only settings may ask for a secret, never a message: not by one value, and not by the brace at the end of one
             // and what stands behind it. The settings' own text never ends within a pair of braces.
             let opens = value.contains("{{") || value.ends_with('{');
@@ -112,18 +126,25 @@ impl Template {
                 true => Err(format!("the message's {} has characters that fit in no header", field.name())),
                 false => Ok(value.to_owned()),
             }
-        })
+        })?;
+        let written = self.0.iter().filter(|piece| matches!(piece, Piece::Text(text) if text.starts_with("{{")));
+        if self.0.contains(&Piece::Brace) && header.matches("{{").count() > written.count() {
+            return Err("a literal brace cannot be followed by another in a header".into());
+        }
+        Ok(header)
     }
 
     fn fill(
         &self,
         message: &Fields<'_>,
+        brace: &str,
         written: impl Fn(&Field, &str) -> Result<String, String>,
     ) -> Result<String, String> {
         self.0
             .iter()
             .map(|piece| match piece {
                 Piece::Text(text) => Ok(text.clone()),
+                Piece::Brace => Ok(brace.into()),
                 Piece::Field(field) => written(field, &field.of(message)?),
             })
             .collect()
@@ -139,7 +160,7 @@ fn field(name: &str) -> Result<Field, String> {
         _ => match name.strip_prefix("header.") {
             Some(header) if !header.is_empty() => Ok(Field::Header(header.to_ascii_lowercase())),
             _ => Err(format!(
-                "{{{name}}} is not a known placeholder; known: {{id}}, {{topic}}, {{key}}, {{outbox}}, {{header.NAME}}"
+                "{{{name}}} is not a known placeholder ({LITERAL_BRACE}); known: {{id}}, {{topic}}, {{key}}, {{outbox}}, {{header.NAME}}"
             )),
         },
     }
@@ -290,5 +311,24 @@ mod tests {
         assert_eq!(message("k", &[]).content_type(), Ok(None));
         assert_eq!(of("text/csv; charset=\"utf-8\""), Ok(Some("text/csv; charset=\"utf-8\"".into())));
         assert!(["", "a/b; x={{secret:TOKEN}}", "a/b\r\nc: d"].into_iter().all(|value| of(value).is_err()));
+    }
+
+    #[test]
+    fn braces_can_be_literal() {
+        let text = |template| Template::parse(template).unwrap().header(&message("k", &[])).unwrap();
+
+        assert_eq!(text("{lbrace}orders{rbrace}:{lbrace}{key}}"), "{orders}:{k}");
+        assert_eq!(
+            text(r#"{ "a": {"b": "{key}", "c": {}}} {{secret:A}}"#),
+            r#"{ "a": {"b": "k", "c": {}}} {{secret:A}}"#
+        );
+        assert_eq!(url("https://a.example/{lbrace}{lbrace}{key}", "k").unwrap(), "https://a.example/%7B%7Bk");
+    }
+
+    #[test]
+    fn a_literal_brace_and_a_value_make_no_secret() {
+        for (template, key) in [("{lbrace}{key}", "{secret:TOKEN}}"), ("{lbrace}{lbrace}{key}", "secret:TOKEN}}")] {
+            assert!(Template::parse(template).unwrap().header(&message(key, &[])).is_err(), "{template}");
+        }
     }
 }

@@ -4,7 +4,10 @@ use serde::Serialize;
 
 use crate::bindings::outboxd::plugin::brokers::{self, SendError};
 pub use crate::bindings::outboxd::plugin::brokers::{Outgoing, Protocol, protocol_of};
-use crate::{Failure, Outcomes, cancel, context, or_header, retry, to_json};
+use crate::{Failure, Outcomes, cancel, context, optional_setting, or_header, retry, to_json};
+
+/// The contract's record cannot grow, so the options of a Kafka record travel as headers with this prefix.
+const KAFKA_PREFIX: &str = "outboxd:kafka-";
 
 /// A message for a broker. Without a body it is Kafka's tombstone, and empty elsewhere.
 #[must_use = "a message goes out when it is sent"]
@@ -24,6 +27,36 @@ impl Draft<'_> {
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.message.key = Some(key.into());
         self
+    }
+
+    /// Sets a key of any bytes, for Kafka.
+    pub fn binary_key(self, key: &[u8]) -> Self {
+        let hex: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
+        self.key(hex).kafka("key-converter", "hex")
+    }
+
+    /// Sets Kafka's partition, whatever the key.
+    pub fn partition(self, partition: u32) -> Self {
+        self.kafka("partition", partition)
+    }
+
+    /// Sets the timestamp of a Kafka record, in milliseconds since the epoch.
+    pub fn timestamp_ms(self, timestamp_ms: u64) -> Self {
+        self.kafka("timestamp-ms", timestamp_ms)
+    }
+
+    /// Writes the key as Kafka Connect's `JsonConverter` writes a string, with the JSON text of its schema if there is one.
+    pub fn key_json_converter(self, schema: Option<&str>) -> Self {
+        self.kafka("key-converter", "json").kafka("key-schema", schema.unwrap_or_default())
+    }
+
+    /// Like [`Draft::key_json_converter`], for the body.
+    pub fn value_json_converter(self, schema: Option<&str>) -> Self {
+        self.kafka("value-converter", "json").kafka("value-schema", schema.unwrap_or_default())
+    }
+
+    fn kafka(self, option: &str, value: impl ToString) -> Self {
+        self.header(&format!("{KAFKA_PREFIX}{option}"), value.to_string())
     }
 
     /// Sets the id by which a repetition is recognised. Default: the step's idempotency key, then `KEY-2`, `KEY-3`.
@@ -51,6 +84,10 @@ impl Draft<'_> {
 
     /// Sends the message with the trace context, and fails as [`send`] does.
     pub fn send(mut self) -> Result<(), Failure> {
+        let has_options = self.message.headers.iter().any(|(name, _)| name.starts_with(KAFKA_PREFIX));
+        if has_options && optional_setting("outboxd:kafka-options").is_none() {
+            return Err(retry("this relay would ignore the options of a Kafka record; upgrade it", None));
+        }
         if let Some(parent) = context::traceparent() {
             or_header(&mut self.message.headers, "traceparent", parent);
         }

@@ -217,6 +217,23 @@ pub fn retry(reason: impl Into<String>, after: Option<Duration>) -> Failure {
     Failure::Retry(bindings::outboxd::plugin::messages::Retry { reason: cropped(reason.into()), after_ms })
 }
 
+/// Like [`retry`], and tells the relay that the target throttled the latest request, which had no effect. Call it before the next
+/// request. The relay recognizes HTTP 429 by itself.
+#[must_use = "a failure that is not returned passes for a delivery"]
+pub fn throttled(reason: impl Into<String>, after: Option<Duration>) -> Failure {
+    report_throttled(after);
+    retry(reason, after)
+}
+
+#[doc(hidden)]
+pub fn report_throttled(after: Option<Duration>) {
+    // A unit test has no host.
+    if cfg!(target_family = "wasm") {
+        let after_ms = after.map(|after| milliseconds(after).to_string());
+        logging::log(logging::Level::Debug, "outboxd:throttled", &after_ms.unwrap_or_default());
+    }
+}
+
 /// The host keeps this much of a reason. Bytes. A reason of megabytes would end the call as a trap.
 const REASON_BYTES_MAX: usize = 8 << 10;
 

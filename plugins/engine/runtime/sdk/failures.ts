@@ -64,8 +64,12 @@ function cancelled(reason: unknown): ContractFailure {
 }
 
 function retried(reason: unknown, afterMs: unknown): ContractFailure {
+  return { tag: 'retry', val: { reason: textOf(reason), afterMs: delayOf(afterMs) } };
+}
+
+export function delayOf(afterMs: unknown): number | undefined {
   const isDelay = typeof afterMs === 'number' && afterMs >= 0 && afterMs <= Number.MAX_SAFE_INTEGER;
-  return { tag: 'retry', val: { reason: textOf(reason), afterMs: isDelay ? Math.ceil(afterMs) : undefined } };
+  return isDelay ? Math.ceil(afterMs) : undefined;
 }
 
 /** Describes the chain of an error's causes, except those that its message already quotes. */

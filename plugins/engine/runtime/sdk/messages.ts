@@ -6,6 +6,7 @@ import { withPlace } from '../places.ts';
 import { decode, encode } from '../web/bytes.ts';
 import type { Failure } from './failures.ts';
 import { notSent, retry } from './failures.ts';
+import { kafkaHeaders, withBinaryKey } from './kafka.ts';
 import { traced } from './requests.ts';
 
 /** Marks a payload that is not JSON. */
@@ -39,10 +40,12 @@ export function sendAllToBroker(broker: string, messages: BrokerMessage[]): (Fai
 
 function outgoing(destination: string, body: unknown, options: SendOptions, known: string): HostOutgoing {
   const { key, id, headers, ...rest } = options;
-  rejectUnknown(options, rest, known);
+  if (key instanceof Uint8Array) return outgoing(destination, body, { id, headers, ...withBinaryKey(key, rest) }, known);
+  rejectUnknown(options, {}, known);
+  const pairs = traced(pairsOf(headers)).concat(kafkaHeaders(rest, known));
   const bytes = body === null ? undefined : bytesOf('body', typeof body === 'string' ? encode(body) : body);
   requireStrings({ destination });
-  return { destination, key: textOf('key', key), id: textOf('id', id), headers: traced(pairsOf(headers)), body: bytes };
+  return { destination, key: textOf('key', key), id: textOf('id', id), headers: pairs, body: bytes };
 }
 
 export function publish(topic: string, payload: unknown, options: PublishOptions = {}): void {

@@ -29,6 +29,12 @@ function retry(reason: unknown, afterMs?: number): Failure {
   return tracked(failures.retry(`${failures.textOf(reason)} (${advice})`));
 }
 
+function throttled(reason: unknown, afterMs?: number): Failure {
+  const failure = retry(reason, afterMs);
+  host.log('debug', 'outboxd:throttled', String(failures.delayOf(afterMs) ?? ''));
+  return Object.assign(failure, { name: 'throttled' });
+}
+
 function cancel(reason: unknown): Failure {
   return tracked(failures.cancel(reason));
 }
@@ -77,5 +83,6 @@ export const outboxd: typeof import('outboxd') = {
   sendToBroker,
   setting,
   signJwt,
+  throttled,
   uuid: randomUUID,
 };

@@ -60,6 +60,12 @@ func Retry(after time.Duration, format string, a ...any) error {
 	return retried{fmt.Sprintf(format, a...), after}
 }
 
+// Throttled is like Retry, and tells the relay that the target throttled the latest request, which had no effect.
+func Throttled(after time.Duration, format string, a ...any) error {
+	logging.Log(logging.Level_Debug, "outboxd:throttled", fmt.Sprint(after.Milliseconds()))
+	return Retry(after, format, a...)
+}
+
 // Handle makes deliver the plugin's handler; call it in init. If a payload has another shape the message is cancelled.
 func Handle[T any](deliver func(T, Message) error) {
 	HandleRaw(func(message Message) error {

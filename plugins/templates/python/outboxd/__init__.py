@@ -10,7 +10,7 @@ from componentize_py_types import Err
 from wit_world.imports import context, store
 
 from . import unchecked
-from .answers import Failure, cancel, no_answer, retry
+from .answers import Failure, cancel, no_answer, retry, throttled
 from .headers import ResponseHeaders
 from .host_log import log
 from .messages import (
@@ -52,6 +52,7 @@ __all__ = [
     "send_to_broker",
     "setting",
     "sign_jwt",
+    "throttled",
 ]
 
 Headers = Mapping[str, str]

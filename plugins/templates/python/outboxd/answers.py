@@ -6,7 +6,7 @@ from types import FrameType
 from typing import Any, cast
 
 from componentize_py_types import Err
-from wit_world.imports import brokers, http
+from wit_world.imports import brokers, http, logging
 from wit_world.imports.messages import Failure_Cancel, Failure_Retry, Retry
 
 from . import discards, places
@@ -65,6 +65,13 @@ def retry(reason: object, after_ms: float | None = None) -> Failure:
     is_wait = after_ms is not None and 0 <= after_ms <= AFTER_MS_MAX
     delay = int(after_ms) if is_wait and after_ms is not None else None
     return tracked(Failure(Failure_Retry(Retry(text_of(reason), delay))), sys._getframe(1))
+
+
+def throttled(reason: object, after_ms: float | None = None) -> Failure:
+    """Like `retry`, and tells the relay that the target throttled your latest request, which had no effect. Raise it."""
+    failure = retry(reason, after_ms)
+    logging.log(logging.Level.DEBUG, "outboxd:throttled", str(failure.value.value.after_ms or ""))
+    return tracked(failure, sys._getframe(1))
 
 
 def check_delay(ms: Any) -> None:

@@ -13,6 +13,7 @@ from wit_world.imports import brokers, context, messages, outbox
 from . import places
 from .answers import AFTER_MS_MAX, Failure, check_delay, not_sent, retry, tracked
 from .headers import MessageHeaders
+from .kafka import KafkaOptions, KeyConverter, ValueConverter, key_and_headers
 from .sender import traced
 
 # A mapping, or pairs as in `message.headers`.
@@ -34,15 +35,35 @@ def message_of(m: messages.Message) -> Message:
 
 
 def send_to_broker(
-    broker: str, destination: str, body: object, *, key: str | int | None = None, id: str | None = None, headers: Headers = ()
+    broker: str,
+    destination: str,
+    body: object,
+    *,
+    key: str | int | bytes | None = None,
+    id: str | None = None,
+    headers: Headers = (),
+    partition: int | None = None,
+    timestamp_ms: int | None = None,
+    key_converter: KeyConverter | None = None,
+    key_schema: str | None = None,
+    value_converter: ValueConverter | None = None,
+    value_schema: str | None = None,
 ) -> None:
     """Sends a message, and returns when the broker has confirmed it.
 
     Text and bytes go as they are, None is Kafka's tombstone, and anything else goes as JSON. A repetition is recognised by `id`:
     by default the step's idempotency key KEY, then KEY-2, KEY-3. Raises a `cancel` if the message itself is wrong, and a `retry`
-    for any other failure.
+    for any other failure. The options from `partition` on are for Kafka.
     """
-    message = outgoing(destination, body, key, id, headers)
+    kafka = KafkaOptions(
+        partition=partition,
+        timestamp_ms=timestamp_ms,
+        key_converter=key_converter,
+        key_schema=key_schema,
+        value_converter=value_converter,
+        value_schema=value_schema,
+    )
+    message = outgoing(destination, body, key, id, headers, kafka)
     require_strings(broker=broker)
     try:
         brokers.send(broker, message)
@@ -51,29 +72,33 @@ def send_to_broker(
 
 
 @dataclass
-class BrokerMessage:
+class BrokerMessage(KafkaOptions):
     """The arguments of `send_to_broker` for one of many messages. It needs an `id`, such as `message.id`."""
 
     destination: str
     body: object
     _: KW_ONLY
     id: str
-    key: str | int | None = None
+    key: str | int | bytes | None = None
     headers: Headers = ()
 
 
 def send_all_to_broker(broker: str, batch: Iterable[BrokerMessage]) -> list[Failure | None]:
     """Sends up to 1,000 messages without waiting in between. Returns for each what `send_to_broker` would raise, or None."""
     require_strings(broker=broker)
-    results = brokers.send_all(broker, [outgoing(each.destination, each.body, each.key, each.id, each.headers) for each in batch])
+    prepared = [outgoing(each.destination, each.body, each.key, each.id, each.headers, each) for each in batch]
+    results = brokers.send_all(broker, prepared)
     caller = sys._getframe(1)
     return [tracked(not_sent(result.value), caller) if isinstance(result, Err) else None for result in results]
 
 
-def outgoing(destination: str, body: object, key: str | int | None, id: str | None, headers: Headers) -> brokers.Outgoing:
+def outgoing(
+    destination: str, body: object, key: object, id: str | None, headers: Headers, kafka: KafkaOptions
+) -> brokers.Outgoing:
     require_strings(destination=destination)
     sent = None if body is None else bytes_of(body.encode() if isinstance(body, str) else body)
-    return brokers.Outgoing(destination, text_of("key", key), text_of("id", id), traced(pairs_of(headers)), sent)
+    key, options = key_and_headers(key, kafka)
+    return brokers.Outgoing(destination, text_of("key", key), text_of("id", id), traced(pairs_of(headers)) + options, sent)
 
 
 def publish(

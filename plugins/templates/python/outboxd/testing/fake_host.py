@@ -74,7 +74,7 @@ class FakeHost:
                 "saved": self.saved,
             },
             store: {
-                "get": {**self.settings, "outboxd:secrets": "\n".join(self.secrets)}.get,
+                "get": {**self.settings, "outboxd:secrets": "\n".join(self.secrets), "outboxd:kafka-options": ""}.get,
                 "get_all": lambda: list(self.settings.items()),
             },
             secrets: {
@@ -165,4 +165,7 @@ class FakeHost:
         self.delivery.published.append(FollowUp(new.topic, new.key, decoded(new.payload), dict(new.headers), new.delay_ms))
 
     def log(self, _level: logging.Level, source: str, text: str) -> None:
+        if source == "outboxd:throttled":
+            self.delivery.throttled = True
+            return
         (self.delivery.warnings if source == "outboxd:warning" else self.delivery.logs).append(text)

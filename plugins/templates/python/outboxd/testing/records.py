@@ -75,3 +75,5 @@ class Delivery(Verdict):
     saved: Any = None
     logs: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
+    # Whether the handler has called `throttled`.
+    throttled: bool = False

@@ -3,10 +3,13 @@
 mod batches;
 mod chaos;
 mod connections;
+mod debezium;
 mod each;
 mod events;
+mod exim;
 mod kafka;
 mod kafka_producer;
+mod kafka_records;
 mod logins;
 mod names;
 mod nats;

@@ -42,7 +42,7 @@ def kafka_message(record: Record) -> Stored:
 
     headers = {name: value.decode() for name, value in record.headers}
     key, body = (None if data is None else text(data) for data in (record.key, record.value))
-    more = {"partition": record.partition, "java_hash": murmur2(record.key or b"") & 0x7FFFFFFF}
+    more = {"partition": record.partition, "timestamp": record.timestamp, "java_hash": murmur2(record.key or b"") & 0x7FFFFFFF}
     return message(headers.pop("outboxd-id"), key, headers, body, more)
 
 

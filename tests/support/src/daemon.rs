@@ -84,6 +84,10 @@ impl Daemon {
         assert!(is_open(), "{:?} does not start: {:?}", self.program, fs::read_to_string(folder.join("output")));
     }
 
+    pub fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
     /// All that the server has printed since its last start.
     pub fn output(&self) -> String {
         fs::read_to_string(self.folder.path().join("output")).expect("a log")

@@ -1,0 +1,86 @@
+//! A record's options, and the warnings about its order.
+
+use outboxd::brokers::Protocol::Kafka;
+use outboxd_test_support::stage::Stage;
+use rdkafka::types::RDKafkaApiKey::Produce;
+use rdkafka::types::RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_TIMESTAMP;
+
+use crate::servers::Peer;
+use crate::shop::{MANIFEST, Shop as _, numbered};
+
+#[test]
+fn headers_choose_the_partition_and_the_timestamp() {
+    let peer = Peer::start(Kafka);
+    let topic = peer.destination();
+    let stage = Stage::sending_to(&peer.url(), "");
+    stage.manifest(&format!("{MANIFEST}partition = '{{header.p}}'\ntimestamp_ms = '{{header.t}}'"));
+    let _relay = stage.relay();
+    let publish = |partition| {
+        let args = ["publish", &topic, "--key", "k", "--payload", "{}", "--header", partition, "--header", "t=1500"];
+        stage.outboxd(&args).ok().trim().to_owned()
+    };
+
+    stage.wait_until(&publish("p=0"), "delivered");
+    stage.wait_until(&publish("p=5"), "delivered");
+    let invalid = stage.wait_until(&publish("p=five"), "dead");
+    peer.mock().request_errors(Produce, &[RD_KAFKA_RESP_ERR_INVALID_TIMESTAMP; 2]);
+    let too_old = stage.wait_until(&publish("p=1"), "dead");
+    stage.wait_for_retry(&publish("p=70"), &["has no partition 70"]);
+
+    assert!(invalid["last_error"].to_string().contains("must be a whole number"), "{invalid}");
+    assert!(too_old["last_error"].to_string().contains("the timestamp is outside"), "{too_old}");
+    let records = peer.read(&topic);
+    assert_eq!(records.len(), 2);
+    for record in records {
+        assert_eq!(record.more["partition"].to_string(), record.headers["p"]);
+        assert_eq!(record.more["timestamp"], 1500);
+    }
+}
+
+#[test]
+fn a_handler_sets_the_options_too() {
+    let peer = Peer::start(Kafka);
+    let topic = peer.destination();
+    let stage = Stage::sending_to(&peer.url(), "");
+    stage.manifest(&MANIFEST.replace("component = \"builtin:broker\"", ""));
+    let handler = "import { sendToBroker } from 'outboxd';
+        const options = { key: Uint8Array.of(0, 255), partition: 3, timestampMs: 1500, valueConverter: 'json' };
+        export const handle = (message) => sendToBroker('events', message.topic, message.payload, options);";
+    std::fs::write(stage.plugins().join("events.js"), handler).unwrap();
+    let relay = stage.relay();
+
+    stage.deliver(&topic);
+
+    let record = peer.read(&topic).remove(0);
+    assert_eq!([record.key.unwrap(), record.body.unwrap()], ["\0\\xff", "\"{}\""]);
+    assert_eq!([&record.more["partition"], &record.more["timestamp"]], [3, 1500]);
+    assert!(record.headers.is_empty());
+    relay.wait_for_log("without order");
+}
+
+#[test]
+fn a_relay_warns_once_about_an_order_that_it_does_not_keep() {
+    let peer = Peer::start(Kafka);
+    for topic in ["created", "paid"] {
+        peer.create(topic);
+    }
+    for (keys, settings, expected) in [
+        ("", "", [1, 0]),
+        ("", "key = ''", [0, 0]),
+        ("ordered = false", "destination = 'paid'", [0, 0]),
+        ("ordered = true\nbatch.count = 10", "", [0, 0]),
+        ("ordered = true", "destination = 'paid'", [0, 1]),
+        ("ordered = true\nbatch.count = 10", "destination = 'paid'", [0, 1]),
+    ] {
+        let stage = Stage::sending_to(&peer.url(), "");
+        stage.manifest(&format!("{keys}\n{MANIFEST}{settings}"));
+        for topic in ["created", "paid"] {
+            stage.publish_lines_of_key(topic, "7", &numbered(0..2));
+        }
+
+        let log = stage.outboxd(&["run", "--once"]).stderr;
+
+        let warnings = ["without order", "order holds only within a topic"].map(|words| log.matches(words).count());
+        assert_eq!(warnings, expected, "{keys} {settings}: {log}");
+    }
+}

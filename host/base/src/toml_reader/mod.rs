@@ -153,6 +153,8 @@ impl Reader {
         self.report_unknown(&self.node, &self.path);
         let mut errors = self.source.errors.take();
         errors.sort_by(|a, b| (a.line, &a.key).cmp(&(b.line, &b.key)));
+        // A key may be read twice.
+        errors.dedup();
         if errors.is_empty() { Ok(()) } else { Err(limited(self.file(), errors)) }
     }
 

@@ -87,6 +87,7 @@ mod tests {
                 "ordered = true\n[limits]\nper_key = 2\nper_key_rate = \"5/s\"",
                 "limits.per_key: an ordered topic delivers each key's messages one at a time",
             ),
+            ("ordered = \"yes\"", "ordered: expected"),
             ("[limits]\nper_key = 0", "limits.per_key: expected an integer from 1 to 100, found 0"),
         ] {
             let errors = parse(text).unwrap_err();

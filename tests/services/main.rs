@@ -6,4 +6,5 @@ mod credentials;
 mod http2;
 mod opensearch;
 mod redis;
+mod throttling;
 mod traces;

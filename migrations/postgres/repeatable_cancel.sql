@@ -77,7 +77,7 @@ begin
 end
 $outboxd_body$;
 
--- Cancels one message, or its copies if it was copied already.
+-- Cancels one message, or its copies if it was copied already. A copy also has a stable ID, in a header.
 create or replace function {cancel_id}(id uuid, out cancelled integer, out attempted integer, out in_flight integer)
 language plpgsql volatile
 set enable_seqscan = off
@@ -107,7 +107,7 @@ begin
             union all
             select h.id, h.headers from {table} as h where h.topic = t.topic and h.state = 'held'
         ) as c
-        where old_id::text in (c.headers ->> 'outboxd-original', c.headers ->> 'outboxd-via');
+        where old_id::text in (c.headers ->> 'outboxd-original', c.headers ->> 'outboxd-via', c.headers ->> 'outboxd-stable-id');
     end if;
     select * into cancelled, attempted, in_flight from {withdraw}(topics, ids);
     if old_state = 'delivered' and ids is not null then

@@ -62,6 +62,7 @@ begin
             select m.rowid, m.headers from copy_topics as t cross join {table_unqualified} as m where m.topic = t.topic and m.state = 'held'
         )
         where lower(new.id) in (json_extract(headers, '$."outboxd-original"'), json_extract(headers, '$."outboxd-via"'))
+            or lower(new.id) = json_extract(headers, '$."outboxd-stable-id"')
             or json_extract(headers, '$."outboxd-key"') = cast(new.key as text)
                 and json_extract(headers, '$."outboxd-topic"') = cast(new.topic as text)
     );

@@ -26,7 +26,7 @@ fn install_publisher(stage: &Stage, head: &str) {
 }
 
 /// Installs a webhook that posts to `/NAME`. `head` begins its manifest.
-fn install_webhook(stage: &Stage, name: &str, head: &str, receiver: &Receiver) {
+pub fn install_webhook(stage: &Stage, name: &str, head: &str, receiver: &Receiver) {
     let url = receiver.url(&format!("/{name}"));
     write_manifest(
         stage,

@@ -51,6 +51,7 @@ mod schedules;
 mod service;
 mod simulated_responses;
 mod source_plugins;
+mod stable_ids;
 mod story;
 mod swaps;
 mod templates;

@@ -114,7 +114,10 @@ async fn a_copy_is_its_original_under_another_topic_and_id(store: TestStore) {
 
     let [Claim { message, attempt, .. }] = &next(&store).await[..] else { panic!("one copy") };
     assert_eq!((message.key.as_deref(), message.payload.as_bytes(), attempt.0), (Some("k"), PAYLOAD.as_bytes(), 1));
-    assert_eq!(message.headers, [("a".into(), "b".into()), ("outboxd-original".into(), id.to_string())]);
+    assert_eq!(
+        Vec::from_iter(message.shown_headers().cloned()),
+        [("a".into(), "b".into()), ("outboxd-original".into(), id.to_string())]
+    );
     let (copy, original) = (store.show(message.id).await.summary, store.show(id).await.summary);
     assert_eq!((copy.created_at_ms, copy.expires_at_ms), (original.created_at_ms, original.expires_at_ms));
     assert_eq!(original.state, "delivered");

@@ -97,11 +97,13 @@ mod servers;
 /// The values that a settle writes.
 mod settle;
 /// Open snapshots.
+mod shared_limits;
 mod snapshot;
 /// SQLite's system calls, made to fail.
 #[cfg(target_os = "linux")]
 mod sqlite_calls;
 /// Every operation, disturbed at each of its steps.
+mod stable_ids;
 mod sweep;
 /// The Rust client's test helpers.
 mod test_helpers;

@@ -143,7 +143,7 @@ async fn people_and_migrations_come_through() {
         .collect();
     let mut fresh = 0;
     for migration in migrations {
-        fresh += usize::from(migration.await.unwrap() == Migrated { from: 0, to: 7 });
+        fresh += usize::from(migration.await.unwrap() == Migrated { from: 0, to: 8 });
     }
     assert_eq!(fresh, 1);
     let relay = Store::connect(&options).await.unwrap();
@@ -167,7 +167,7 @@ async fn relays_that_start_at_once_each_hear_their_own_answer() {
             let options = options.clone();
             tokio::spawn(async move {
                 for _ in 0..10 {
-                    assert_eq!(check_version(&options).await.unwrap(), Migrated { from: 7, to: 7 });
+                    assert_eq!(check_version(&options).await.unwrap(), Migrated { from: 8, to: 8 });
                 }
             })
         })

@@ -15,8 +15,8 @@ on_every_database! {
 }
 
 async fn a_second_migration_has_nothing_to_do(store: TestStore) {
-    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 7, to: 7 });
-    assert_eq!(check_version(&store.options).await.unwrap(), Migrated { from: 7, to: 7 });
+    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 8, to: 8 });
+    assert_eq!(check_version(&store.options).await.unwrap(), Migrated { from: 8, to: 8 });
 }
 
 async fn ten_relays_may_migrate_an_empty_database_at_once(store: TestStore) {
@@ -35,8 +35,8 @@ async fn ten_relays_may_migrate_an_empty_database_at_once(store: TestStore) {
     }
 
     from.sort_unstable();
-    assert_eq!(from, [0, 7, 7, 7, 7, 7, 7, 7, 7, 7]);
-    assert_eq!(check_version(&options).await.unwrap().from, 7);
+    assert_eq!(from, [0, 8, 8, 8, 8, 8, 8, 8, 8, 8]);
+    assert_eq!(check_version(&options).await.unwrap().from, 8);
 }
 
 async fn a_schema_newer_than_the_binary_is_refused_with_both_versions(store: TestStore) {
@@ -45,15 +45,15 @@ async fn a_schema_newer_than_the_binary_is_refused_with_both_versions(store: Tes
     for error in [migrate(&store.options).await.unwrap_err(), check_version(&store.options).await.unwrap_err()] {
         let text = error.to_string();
         assert!(matches!(error, StoreError::Broken(_)), "{text}");
-        assert!(text.contains("version 42") && text.contains("supports schema 7:"), "{text}");
+        assert!(text.contains("version 42") && text.contains("supports schema 8:"), "{text}");
     }
 }
 
 async fn a_newer_schema_that_works_with_this_binary_is_accepted(store: TestStore) {
-    store.execute("insert into outbox_versions (version, works_with) values (8, 1)").await.unwrap();
+    store.execute("insert into outbox_versions (version, works_with) values (9, 1)").await.unwrap();
 
-    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 8, to: 8 });
-    assert_eq!(check_version(&store.options).await.unwrap().from, 8);
+    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 9, to: 9 });
+    assert_eq!(check_version(&store.options).await.unwrap().from, 9);
 }
 
 async fn wrong_rows_fail_at_their_producer(store: TestStore) {
@@ -144,7 +144,7 @@ async fn goes_on_from_version_2(store: TestStore) {
     let before = store.claim_by_key(9, crate::keys::BLOCK).await;
     back_to_version_2(&store).await;
 
-    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 2, to: 7 });
+    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 2, to: 8 });
 
     store.settle_one(&before[0], outboxd_core::Transition::Delivered).await;
     let claims = store.claim_by_key(9, outboxd_core::Order::Limited { per_key: 2 }).await;
@@ -174,7 +174,7 @@ async fn a_migration_lets_relays_go_on_that_hold_its_locks() {
         sqlx::query(then).execute(&mut *relay).await.expect("the migration lets go");
 
         relay.commit().await.unwrap();
-        assert_eq!(migrating.await.unwrap().expect("it goes on"), Migrated { from: 2, to: 7 });
+        assert_eq!(migrating.await.unwrap().expect("it goes on"), Migrated { from: 2, to: 8 });
         back_to_version_2(&store).await;
     }
 }
@@ -198,7 +198,7 @@ async fn a_migration_that_waits_for_a_reader_lets_producers_pass() {
 
     assert!(!migrating.is_finished());
     reader.commit().await.unwrap();
-    assert_eq!(migrating.await.unwrap().expect("it goes on"), Migrated { from: 0, to: 7 });
+    assert_eq!(migrating.await.unwrap().expect("it goes on"), Migrated { from: 0, to: 8 });
 }
 
 /// An index on the head would be written at each change of turns.
@@ -225,7 +225,7 @@ async fn a_migration_takes_the_index_that_was_made_beforehand() {
     let mut connection = store.postgres_connection().await;
     let before: i64 = sqlx::query_scalar(made).fetch_one(&mut connection).await.unwrap();
 
-    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 2, to: 7 });
+    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 2, to: 8 });
 
     let after: i64 = sqlx::query_scalar(made).fetch_one(&mut connection).await.unwrap();
     assert_eq!(after, before);
@@ -240,13 +240,13 @@ async fn the_printed_migrations_make_the_table() {
     let printed = print_migrations(&options, Printed::Transaction).unwrap();
     sqlx::raw_sql(sqlx::AssertSqlSafe(printed)).execute(&mut store.postgres_connection().await).await.unwrap();
 
-    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 7, to: 7 });
+    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 8, to: 8 });
     let store = TestStore::sqlite().await;
     let table = outboxd_store::TableName::parse("printed").unwrap();
     let options = StoreOptions { table, ..store.options.clone() };
     let printed = print_migrations(&options, Printed::Transaction).unwrap();
     sqlx::raw_sql(sqlx::AssertSqlSafe(printed)).execute(&mut store.sqlite_connection().await).await.unwrap();
-    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 7, to: 7 });
+    assert_eq!(migrate(&options).await.unwrap(), Migrated { from: 8, to: 8 });
 }
 
 #[tokio::test]
@@ -266,7 +266,7 @@ async fn a_table_of_version_1_is_ordered_by_id_and_its_relays_may_use_the_new_ta
         .await
         .unwrap();
 
-    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 1, to: 7 });
+    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 1, to: 8 });
 
     let new = store.publish_one(keyed()).await;
     for id in [old[0], old[1], new] {

@@ -20,6 +20,7 @@ use crate::operations::actor::{Person, Switch};
 use crate::operations::bulk::Done;
 use crate::operations::filter::{Terms, check_pausable};
 use crate::operations::selected::{Caveats, Selected, is_zero};
+use crate::operations::stable_ids::row_ids;
 
 /// The most messages that one request changes.
 pub const MESSAGES_MAX: usize = 10_000;
@@ -132,7 +133,7 @@ impl ActionRequest {
     pub async fn prepare(&self, admin: &Admin, action: Action) -> Result<Prepared, Problem> {
         let shown: Option<Selected> =
             self.selection.as_deref().map(str::parse).transpose().map_err(Problem::BadRequest)?;
-        let plan = self.plan(action, shown.as_ref().map_or_else(now_ms, |shown| shown.at_ms))?;
+        let plan = self.plan(admin, action, shown.as_ref().map_or_else(now_ms, |shown| shown.at_ms)).await?;
         let selected = match &shown {
             Some(shown) => plan.reselect(&*admin.store, shown).await?,
             None => plan.select(&*admin.store, MESSAGES_MAX).await?,
@@ -140,7 +141,7 @@ impl ActionRequest {
         Ok(Prepared { counted: shown.as_ref().unwrap_or(&selected).ids.len(), plan, selected })
     }
 
-    fn plan(&self, action: Action, at_ms: i64) -> Result<Plan, Problem> {
+    async fn plan(&self, admin: &Admin, action: Action, at_ms: i64) -> Result<Plan, Problem> {
         let (terms, invalid) = (self.terms()?, |why: &str| Err(Problem::BadRequest(why.into())));
         if self.with_selection && !self.dry_run {
             return invalid("with_selection requires dry_run");
@@ -148,7 +149,10 @@ impl ActionRequest {
         let mut plan = match (&self.ids[..], self.all || !terms.is_empty()) {
             ([], false) => return invalid("no messages are selected; pass ids, a filter or all"),
             ([], true) => Plan::of_terms(action, &terms, at_ms).map_err(Problem::BadRequest)?,
-            (ids, false) => Plan::of_ids(action, ids.iter().map(|id| parse_id(id)).collect::<Result<_, _>>()?),
+            (ids, false) => {
+                let ids: Vec<_> = ids.iter().map(|id| parse_id(id)).collect::<Result<_, _>>()?;
+                Plan::of_ids(action, row_ids(&*admin.store, &ids).await?)
+            }
             (_, true) => return invalid("pass either ids or a filter, not both"),
         };
         let rate = self.rate.as_deref().unwrap_or(RATE_DEFAULT);

@@ -15,6 +15,7 @@ use crate::operations::bulk::Done;
 use crate::operations::format::number;
 use crate::operations::replay::{Replay, Request, Selection};
 use crate::operations::selected::Selected;
+use crate::operations::stable_ids::row_ids;
 use crate::query::parse_id;
 
 /// The messages to replay: either `ids`, or filters, or `all`, or `missed`.
@@ -74,7 +75,9 @@ impl ReplayRequest {
         let shown: Option<Selected> =
             self.selection.as_deref().map(str::parse).transpose().map_err(Problem::BadRequest)?;
         let (at_ms, missed) = (shown.as_ref().map_or_else(now_ms, |shown| shown.at_ms), self.missed);
-        let replay = Replay::new(&*admin.store, self.request()?, admin.handlers.routing(), at_ms).await?;
+        let mut request = self.request()?;
+        request.ids = row_ids(&*admin.store, &request.ids).await?;
+        let replay = Replay::new(&*admin.store, request, admin.handlers.routing(), at_ms).await?;
         // More messages may match than when they were counted.
         let limit = if shown.is_some() { 2 * MESSAGES_MAX } else { MESSAGES_MAX };
         let mut selection = replay.select(&*admin.store, limit).await?;

@@ -15,7 +15,7 @@ use crate::toml_reader::nearest;
 /// The header that holds the name of a tick's schedule.
 pub const SCHEDULE_HEADER: &str = "outboxd-schedule";
 /// The header that holds the time of a tick.
-pub const SCHEDULED_AT_HEADER: &str = "outboxd-scheduled-at";
+pub const SCHEDULED_AT_HEADER: &str = outboxd_core::SCHEDULED_AT_HEADER;
 
 const EXPRESSION_BYTES_MAX: usize = 500;
 

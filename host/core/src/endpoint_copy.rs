@@ -8,7 +8,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::endpoint_rules::{ENDPOINT_HEADER, TENANT_HEADER};
-use crate::lineage::{KEY_HEADER, ORIGINAL_HEADER, TOPIC_HEADER, VIA_HEADER};
+use crate::lineage::{KEY_HEADER, ORIGINAL_HEADER, STABLE_ID_HEADER, TOPIC_HEADER, VIA_HEADER};
 use crate::{CopyTopic, Message, MessageId, Original, TopicPattern};
 
 /// The URL that a plugin sends to. The host replaces it with that of the current endpoint.
@@ -114,8 +114,9 @@ impl EndpointCopy {
     /// Returns a copy as its handler sees it: with the original's ID, topic and key, and the endpoint's ID in a header.
     pub fn restore(copy: &Message) -> Message {
         let named = |name| header(&copy.headers, name);
-        let is_kept =
-            |(name, _): &&(String, String)| ![TOPIC_HEADER, KEY_HEADER, VIA_HEADER, ENDPOINT_HEADER].contains(&&**name);
+        let is_kept = |(name, _): &&(String, String)| {
+            ![TOPIC_HEADER, KEY_HEADER, VIA_HEADER, ENDPOINT_HEADER, STABLE_ID_HEADER].contains(&&**name)
+        };
         let mut headers: Vec<(String, String)> = copy.headers.iter().filter(is_kept).cloned().collect();
         headers.extend(copy.key.clone().map(|endpoint| (ENDPOINT_HEADER.to_owned(), endpoint)));
         headers.sort();

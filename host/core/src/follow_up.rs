@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::de::IgnoredAny;
 
 use crate::endpoint_rules::ENDPOINT_HEADER;
-use crate::lineage::{ORIGINAL_HEADER, SERIES_HEADER, series};
+use crate::lineage::{ORIGINAL_HEADER, SERIES_HEADER, STABLE_ID_HEADER, series};
 use crate::{EndpointCopy, Message, binary, one_line};
 
 /// The header that marks a dead-letter event and its descendants. It holds the dead letter's ID.
@@ -99,13 +99,14 @@ impl Draft {
             ));
         }
         self.headers.remove(ORIGINAL_HEADER);
+        self.headers.remove(STABLE_ID_HEADER);
         self.headers.remove(SERIES_HEADER);
         self.headers.extend(series(cause, &self.topic, self.key.as_deref()).map(|first| (SERIES_HEADER.into(), first)));
         // A handler that passes its headers on would restrict the follow-up to the current endpoint.
         self.headers.remove(ENDPOINT_HEADER);
         self.headers.remove(DEAD_LETTER_HEADER);
         self.headers.extend(cause.headers.iter().find(|(name, _)| name == DEAD_LETTER_HEADER).cloned());
-        self.headers.insert(Draft::CAUSE_HEADER.into(), cause.id.to_string());
+        self.headers.insert(Draft::CAUSE_HEADER.into(), cause.shown_id().to_string());
         self.headers.insert(HOPS_HEADER.into(), (before + 1).to_string());
         let is_trace = |name: &String| name.eq_ignore_ascii_case(TRACE_HEADER);
         if !self.headers.keys().any(is_trace) {
@@ -161,7 +162,8 @@ mod tests {
 
     #[test]
     fn a_handler_cannot_forge_its_hops_and_the_trace_goes_on() {
-        let forged = Draft { headers: pairs(&[(HOPS_HEADER, "0"), (ORIGINAL_HEADER, "x")]), ..draft() };
+        let forged =
+            Draft { headers: pairs(&[(HOPS_HEADER, "0"), (ORIGINAL_HEADER, "x"), (STABLE_ID_HEADER, "x")]), ..draft() };
         let cause = cause(&[(HOPS_HEADER, "2"), ("other", "x"), (TRACE_HEADER, "00-1")]);
 
         let headers = forged.caused_by(&cause, 3).unwrap().headers;

@@ -2,7 +2,7 @@
 //!
 //! | Message | Topic | Key | Headers |
 //! |---|---|---|---|
-//! | A subscriber's copy | `SUBSCRIBER/TOPIC` | The original's | `outboxd-original` |
+//! | A subscriber's copy | `SUBSCRIBER/TOPIC` | The original's | `outboxd-original`, `-stable-id` |
 //! | An endpoint's copy | `PLUGIN/@endpoints` | The endpoint's ID | `outboxd-original`, `-topic`, `-key`, `-tenant`, `-via` |
 //! | A follow-up with its cause's topic and key | | | `outboxd-series` |
 //!
@@ -22,6 +22,10 @@ pub(crate) const KEY_HEADER: &str = "outboxd-key";
 pub(crate) const VIA_HEADER: &str = "outboxd-via";
 /// The header of a follow-up that holds the ID of the first message of its series.
 pub(crate) const SERIES_HEADER: &str = "outboxd-series";
+/// The header of a subscriber's copy that holds the ID which its handler sees. A copy that is made again gets the same.
+pub(crate) const STABLE_ID_HEADER: &str = "outboxd-stable-id";
+/// The header that holds the time of a tick.
+pub const SCHEDULED_AT_HEADER: &str = "outboxd-scheduled-at";
 /// The end of the topic of a plugin's endpoint copies.
 pub const COPY_TOPIC_SUFFIX: &str = "/@endpoints";
 
@@ -147,6 +151,25 @@ impl<'a> Lineage<'a> {
         (ORIGINAL_HEADER.into(), id.to_string())
     }
 
+    /// Returns the stable ID of a subscriber's copy. Any other message can only have inherited the header.
+    #[doc(hidden)]
+    pub fn stable_id(topic: &'a str, header: impl Fn(&str) -> Option<&'a str>) -> Option<MessageId> {
+        let id = header(STABLE_ID_HEADER)?.parse().ok().map(MessageId).filter(|id| id.may_be_stable())?;
+        matches!(Lineage::decode(topic, None, header), Lineage::Copy { .. }).then_some(id)
+    }
+
+    /// Returns the header that gives a copy its stable ID, which also finds it in a search.
+    #[doc(hidden)]
+    pub fn header_of_stable_id(id: MessageId) -> (String, String) {
+        (STABLE_ID_HEADER.into(), id.to_string())
+    }
+
+    /// Returns whether a message is a tick, or has inherited the headers of one.
+    #[doc(hidden)]
+    pub fn is_from_tick(header: impl Fn(&str) -> Option<&'a str>) -> bool {
+        header(SCHEDULED_AT_HEADER).is_some()
+    }
+
     /// Returns a text that finds all copies in a search.
     pub fn text_of_copies() -> &'static str {
         ORIGINAL_HEADER
@@ -155,6 +178,32 @@ impl<'a> Lineage<'a> {
     /// Returns the header that finds the endpoints' copies of the messages with this key.
     pub fn header_of_key(key: &str) -> (String, String) {
         (KEY_HEADER.into(), key.into())
+    }
+}
+
+#[doc(hidden)]
+impl MessageId {
+    /// Returns whether it has the form of a copy's stable ID.
+    pub fn may_be_stable(self) -> bool {
+        self.0.get_version_num() == 8
+    }
+
+    /// Returns the time that an ID of outboxd begins with. Milliseconds since the epoch.
+    pub fn time_ms(self) -> i64 {
+        (self.0.as_u128() >> 80) as i64
+    }
+}
+
+#[doc(hidden)]
+impl Message {
+    /// Returns the ID that handlers and targets see.
+    pub fn shown_id(&self) -> MessageId {
+        Lineage::stable_id(&self.topic, |name| self.header(name)).unwrap_or(self.id)
+    }
+
+    /// Returns the headers that handlers see. One that passed a stable ID on would give it to another message.
+    pub fn shown_headers(&self) -> impl Iterator<Item = &(String, String)> {
+        self.headers.iter().filter(|(name, _)| name != STABLE_ID_HEADER)
     }
 }
 
@@ -222,6 +271,23 @@ mod tests {
             ),
         ] {
             assert_eq!(Lineage::of(&message), lineage);
+        }
+    }
+
+    #[test]
+    fn only_a_subscribers_copy_is_shown_under_the_id_in_its_header() {
+        const STABLE: &str = "00000000-0000-8000-8000-000000000007";
+        let headers = [(STABLE_ID_HEADER, STABLE), (ORIGINAL_HEADER, "1")];
+        let copy = message("crm/orders", "7", &headers);
+
+        assert_eq!(copy.shown_id().to_string(), STABLE);
+        assert_eq!(copy.shown_headers().count(), 1);
+        for other in [
+            message("eu/orders", "7", &headers[..1]),
+            message("hooks/@endpoints", "ep", &headers),
+            message("crm/orders", "7", &[(STABLE_ID_HEADER, "x"), headers[1]]),
+        ] {
+            assert_eq!(other.shown_id(), other.id);
         }
     }
 

@@ -68,7 +68,7 @@ pub(super) async fn deliver_due(
         known.sync().await;
     }
     let schedules = Vec::from_iter(handlers.schedules().into_iter().filter(is_own));
-    let scheduled = Scheduler::default().publish_due(admin, &schedules).await;
+    let scheduled = Scheduler::of(outbox.name.clone()).publish_due(admin, &schedules).await;
     let stopped = deliver(relay, handlers, admin, shutdown).await.context("cannot deliver")?;
     outbox.recent.tallying.share(admin).await;
     // A failure to count is ignored: everything that was due is delivered.

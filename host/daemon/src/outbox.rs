@@ -28,7 +28,7 @@ pub struct OpenOutbox {
     pub store: Store,
     pub recent: Arc<Recent>,
     pub snapshot: Arc<ArcSwap<Snapshot>>,
-    name: Option<Arc<str>>,
+    pub name: Option<Arc<str>>,
     dispatcher: Arc<Dispatcher>,
     poll_interval: Duration,
     /// `None` if the relay has no environment.

@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::filter::{IdPart, Query, UNDELIVERED};
 use super::format::{counted, number};
+use super::stable_ids::row_id;
 
 /// The messages that one search for text examines.
 const TEXT_WINDOW: u32 = 20_000;
@@ -185,7 +186,7 @@ fn overlap(a: &RangeInclusive<Uuid>, b: &RangeInclusive<Uuid>) -> RangeInclusive
 async fn with_id(store: &dyn OutboxAdmin, query: &Query) -> Result<Query, StoreError> {
     let mut query = query.clone();
     let Some(part) = query.id.clone().or_else(|| query.search.text.as_ref()?.parse().ok()) else { return Ok(query) };
-    let starting = Search { ids: part.as_start(), ..Search::default() };
+    let starting = Search { ids: starting_with(store, &part).await?, ..Search::default() };
     let is_a_start = !store.scan(&starting, 1, 1).await?.ids.is_empty();
     let ids = overlap(&query.search.ids, &starting.ids);
     match query.id.take() {
@@ -195,6 +196,12 @@ async fn with_id(store: &dyn OutboxAdmin, query: &Query) -> Result<Query, StoreE
         None => {}
     }
     Ok(query)
+}
+
+/// Returns the rows that start with a short ID, or the one that a whole ID stands for.
+async fn starting_with(store: &dyn OutboxAdmin, part: &IdPart) -> Result<RangeInclusive<Uuid>, StoreError> {
+    let Some(id) = part.whole() else { return Ok(part.as_start()) };
+    row_id(store, id).await.map(|row| row.0..=row.0)
 }
 
 /// The reason why a short id names no single message.
@@ -217,7 +224,7 @@ impl std::error::Error for NotOne {}
 /// Finds the one message that a short id names. All ids are compared, since the message may be about to be changed.
 pub async fn one(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Result<MessageId, NotOne>, StoreError> {
     if let Some(id) = part.whole() {
-        return Ok(Ok(id));
+        return row_id(store, id).await.map(Ok);
     }
     let ids = fitting(store, part).await?;
     Ok(if let [id] = ids[..] { Ok(id) } else { Err(NotOne(part.clone(), ids)) })
@@ -225,7 +232,8 @@ pub async fn one(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Result<Messag
 
 /// Returns enough of the messages that an ID fits to tell whether there is exactly one.
 pub async fn fitting(store: &dyn OutboxAdmin, part: &IdPart) -> Result<Vec<MessageId>, StoreError> {
-    let mut ids = all(store, &Search { ids: part.as_start(), ..Search::default() }.into(), None, 2).await?;
+    let mut ids =
+        all(store, &Search { ids: starting_with(store, part).await?, ..Search::default() }.into(), None, 2).await?;
     if part.whole().is_none() {
         ids.extend(all(store, &Search { id_end: Some(part.as_end()), ..Search::default() }.into(), None, 2).await?);
     }

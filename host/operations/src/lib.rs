@@ -27,6 +27,8 @@ pub mod recording;
 pub mod replay;
 pub mod responses;
 pub mod selected;
+#[doc(hidden)]
+pub mod stable_ids;
 pub mod story;
 #[doc(hidden)]
 pub mod surplus;

@@ -58,7 +58,11 @@ impl Recording {
             headers: self.headers().into_iter().collect(),
             created_at_ms: summary.created_at_ms.max(0) as u64,
         };
-        Ok(if CopyTopic::is_for_endpoints(&message.topic) { EndpointCopy::restore(&message) } else { message })
+        Ok(if CopyTopic::is_for_endpoints(&message.topic) {
+            EndpointCopy::restore(&message)
+        } else {
+            Message { id: message.shown_id(), headers: message.shown_headers().cloned().collect(), ..message }
+        })
     }
 
     /// The latest attempt that sent a request, with the response as a test case's reply.

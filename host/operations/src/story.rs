@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::format::{counted, fate};
+use super::stable_ids::row_id_before;
 
 /// Most copies or follow-ups that are listed.
 const CHILDREN_MAX: u32 = 100;
@@ -87,13 +88,15 @@ impl Story {
             step: checkpoint.step,
             text: redact::stored_by_plugin(&String::from_utf8_lossy(&checkpoint.bytes)).into_owned(),
         });
-        story.original = parent(store, lineage(&story.message).original().map(|of| of.id)).await?;
+        story.original = parent(store, lineage(&story.message).original().map(|of| of.id), id).await?;
         // A copy inherits the cause header of its original.
         if story.original.is_none() {
-            story.cause = parent(store, story.message.headers[Draft::CAUSE_HEADER].as_str()).await?;
+            story.cause = parent(store, story.message.headers[Draft::CAUSE_HEADER].as_str(), id).await?;
         }
         if let Some(at_ms) = story.message.summary.delivered_at_ms {
-            story.children = Children::of_delivered(store, id, at_ms).await?;
+            // Follow-ups name their cause as its handler saw it.
+            let stable = Lineage::stable_id(&story.message.summary.topic, |name| story.message.headers[name].as_str());
+            story.children = Children::of_delivered(store, id, stable.unwrap_or(id), at_ms).await?;
         }
         story.plugin = plugin(&story.message.summary.topic);
         Ok(Some(story))
@@ -175,8 +178,9 @@ fn lineage(message: &MessageDetail) -> Lineage<'_> {
     Lineage::decode(&message.summary.topic, message.summary.key.as_deref(), |name| message.headers[name].as_str())
 }
 
-async fn parent(store: &dyn OutboxAdmin, id: Option<&str>) -> Result<Option<Parent>, StoreError> {
+async fn parent(store: &dyn OutboxAdmin, id: Option<&str>, child: MessageId) -> Result<Option<Parent>, StoreError> {
     let Some(id) = id.and_then(|id| id.parse().ok()).map(MessageId) else { return Ok(None) };
+    let id = row_id_before(store, id, *ids_around(child.time_ms(), SPREAD_MS).end()).await?;
     let message = store.listed(&[id], Extent::ROWS).await?.pop().map(|listed| listed.summary);
     Ok(Some(Parent { id: id.to_string(), message }))
 }
@@ -184,30 +188,40 @@ async fn parent(store: &dyn OutboxAdmin, id: Option<&str>) -> Result<Option<Pare
 impl Children {
     /// Finds the undelivered children of a message that is no longer in the outbox.
     pub async fn of_deleted(store: &dyn OutboxAdmin, id: MessageId) -> Result<Children, StoreError> {
-        Children::find(store, id, &[Search { states: UNDELIVERED.into(), ..Search::default() }]).await
+        Children::find(store, id, id, &[Search { states: UNDELIVERED.into(), ..Search::default() }]).await
     }
 
     /// No index leads from a message to its children. Their IDs begin with the time of their insertion, though, which is
     /// the time of the parent's delivery, so they lie in a short range of the primary key.
-    async fn of_delivered(store: &dyn OutboxAdmin, id: MessageId, at_ms: i64) -> Result<Children, StoreError> {
+    async fn of_delivered(
+        store: &dyn OutboxAdmin,
+        id: MessageId,
+        shown_id: MessageId,
+        at_ms: i64,
+    ) -> Result<Children, StoreError> {
         let near = |spread_ms| Search { ids: ids_around(at_ms, spread_ms), ..Search::default() };
         let undelivered = Search { states: UNDELIVERED.into(), ..near(SPREAD_MS) };
-        let children = Children::find(store, id, &[near(SPREAD_MS)]).await?;
+        let children = Children::find(store, id, shown_id, &[near(SPREAD_MS)]).await?;
         if !children.related_incomplete {
             return Ok(children);
         }
-        let fewer = Children::find(store, id, &[undelivered, near(SPREAD_MS_BUSY)]).await?;
+        let fewer = Children::find(store, id, shown_id, &[undelivered, near(SPREAD_MS_BUSY)]).await?;
         Ok(Children { related_incomplete: true, ..if fewer.len() > children.len() { fewer } else { children } })
     }
 
-    async fn find(store: &dyn OutboxAdmin, id: MessageId, scopes: &[Search]) -> Result<Children, StoreError> {
+    async fn find(
+        store: &dyn OutboxAdmin,
+        id: MessageId,
+        shown_id: MessageId,
+        scopes: &[Search],
+    ) -> Result<Children, StoreError> {
         let (copies, related_incomplete) = with_header(store, scopes, Lineage::header_of_copies(id)).await?;
         // A message goes either to subscribers or to a handler.
         if !copies.is_empty() {
             return Ok(Children { copies, follow_ups: vec![], related_incomplete });
         }
         let (caused, related_incomplete) =
-            with_header(store, scopes, (Draft::CAUSE_HEADER.into(), id.to_string())).await?;
+            with_header(store, scopes, (Draft::CAUSE_HEADER.into(), shown_id.to_string())).await?;
         let mut follow_ups = Vec::new();
         for message in caused {
             if !is_copy(store, &message).await? {
@@ -275,7 +289,7 @@ mod tests {
             store.put(MemoryMessage { id: id(at_ms + 5000, n), topic: "other".into(), ..MemoryMessage::default() });
         }
 
-        let children = Children::of_delivered(&store, parent, at_ms).await.unwrap();
+        let children = Children::of_delivered(&store, parent, parent, at_ms).await.unwrap();
 
         assert_eq!((children.copies.len(), children.related_incomplete), (1, true));
     }

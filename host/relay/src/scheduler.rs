@@ -33,6 +33,8 @@ pub struct Scheduler {
     /// By schedule name, the timetable that this relay registered, and when.
     registered: HashMap<String, (String, i64)>,
     stopped: StoppedSchedules,
+    /// The outbox's name, if the relay has several.
+    outbox: Option<Arc<str>>,
 }
 
 /// One part of the gauge of stopped schedules, which the schedulers of all outboxes add to. Dropping it takes that part
@@ -75,6 +77,12 @@ pub async fn follow_until(handlers: Arc<dyn Handlers>, known: watch::Sender<Vec<
 }
 
 impl Scheduler {
+    /// Makes a scheduler for [`Scheduler::publish_due`]. A relay's only outbox has no name.
+    #[doc(hidden)]
+    pub fn of(outbox: Option<Arc<str>>) -> Self {
+        Scheduler { outbox, ..Scheduler::default() }
+    }
+
     /// Publishes the ticks of the schedules that name `outbox`, until `end` is cancelled. While there is none, it has no
     /// timer.
     pub async fn run_for(
@@ -84,6 +92,7 @@ impl Scheduler {
         mut known: watch::Receiver<Vec<Schedule>>,
         end: CancellationToken,
     ) {
+        self.outbox = Some(outbox.clone());
         let mut outage = Outage::new("publishing scheduled messages");
         loop {
             let mut schedules = known.borrow_and_update().clone();
@@ -189,7 +198,11 @@ impl Scheduler {
         };
         let expires_at_ms = expires.map(|expires| at_ms.saturating_add_unsigned(expires.as_millis() as u64));
         let tick = Tick { schedule: name.clone(), at_ms, message: schedule.message(at_ms), expires_at_ms };
-        if store.publish_tick(&tick).await? {
+        let is_published = match store.stable_ids().zip(self.outbox.as_deref()) {
+            Some((store, outbox)) => store.publish_tick_of(outbox, &tick).await?,
+            None => store.publish_tick(&tick).await?,
+        };
+        if is_published {
             match now_ms - at_ms {
                 ..60_000 => debug!("schedule {name:?} published its tick of {}", timetable.local(at_ms)),
                 _ => info!("schedule {name:?} published its latest missed tick, of {}", timetable.local(at_ms)),

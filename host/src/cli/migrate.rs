@@ -13,6 +13,8 @@ use crate::config::database_name::without_password;
 use crate::config::{Cluster, Config, MigrateMode, OutboxConfig, OutboxSource};
 use crate::daemon::outbox_options;
 
+const STABLE_IDS_ENABLED: &str = "new fan-out copies have stable IDs; do not start an older relay again";
+
 #[derive(Debug, Default, Args)]
 pub struct MigrateArgs {
     /// Print the SQL statements instead of running them
@@ -21,7 +23,7 @@ pub struct MigrateArgs {
     /// Leave out begin and commit, for a migration tool that adds its own
     #[arg(long, requires = "print")]
     pub no_transaction: bool,
-    /// Enable cancel, replace, binary payloads and endpoints on an upgraded outbox; stop all older relays first
+    /// Enable cancel, replace, binary payloads, endpoints and stable IDs on an upgraded outbox; stop all older relays first
     #[arg(long, conflicts_with = "print")]
     pub enable_features: bool,
     /// Add the index that finds delivered messages by key to an upgraded outbox
@@ -42,7 +44,7 @@ pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
     let mut failed = Vec::new();
     for source in &config.outboxes {
         if let OutboxSource::Citus(cluster) = source
-            && let Err(error) = migrate_cluster(&config, cluster).await
+            && let Err(error) = migrate_cluster(&config, cluster, args).await
         {
             failed.push(Unavailable { outbox: source.name().into(), error: format!("{error:#}") });
         }
@@ -88,16 +90,21 @@ async fn print(global: &Global, printed: Printed) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn migrate_cluster(config: &Config, cluster: &Cluster) -> anyhow::Result<()> {
+async fn migrate_cluster(config: &Config, cluster: &Cluster, args: &MigrateArgs) -> anyhow::Result<()> {
     let Cluster { coordinator, colocate_with, .. } = cluster;
     let options = outbox_options(config, coordinator)?;
     let migrated = citus::migrate(&options, colocate_with).await.context("cannot migrate")?;
     let done = match migrated.from {
         0 => format!("was created, co-located with {colocate_with}"),
+        from if from < migrated.to => format!("was updated from version {from}"),
         _ => "is up to date".into(),
     };
     let (name, table, database) = (&coordinator.name, &coordinator.table, without_password(&coordinator.database));
     output::line(format!("{name}: table {table} in {database} {done}: version {}", migrated.to));
+    if args.enable_features {
+        outboxd_store::enable_stable_ids(&options).await.context("cannot enable the features")?;
+        output::line(format!("{name}: {STABLE_IDS_ENABLED}"));
+    }
     Ok(())
 }
 
@@ -138,10 +145,15 @@ async fn migrate_one(guard: &Guard<'_>, outbox: &OutboxConfig, args: &MigrateArg
     }
     if args.enable_features {
         outboxd_store::enable_features(&options).await.context("cannot enable the features")?;
-        line("cancel, replace, binary payloads and endpoints are enabled; older relays can no longer start");
+        line("cancel, replace, binary payloads and endpoints are enabled; relays before 0.2.0 can no longer start");
+        line(STABLE_IDS_ENABLED);
     } else if migrated.from != to && !outboxd_store::schema(&options).await?.has_endpoints {
         line(
             "to use cancel, replace, binary payloads and endpoints, stop all older relays, then run \"outboxd migrate --enable-features\"",
+        );
+    } else if migrated.from != to && !outboxd_store::has_stable_ids(&options).await? {
+        line(
+            "to keep the IDs of fan-out copies after a failover, stop all older relays, then run \"outboxd migrate --enable-features\"",
         );
     }
     // Relays don't use the procedures, so outdated ones must not fail a deployment.

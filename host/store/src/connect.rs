@@ -77,7 +77,12 @@ pub async fn primary_url(options: &StoreOptions) -> Result<String, StoreError> {
 
 /// Connects once to read the schema's state.
 pub async fn schema(options: &StoreOptions) -> Result<Schema, StoreError> {
-    Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?.admin.schema().await
+    admin(options).await?.schema().await
+}
+
+/// Opens the outbox for a few statements, without a listener.
+pub(crate) async fn admin(options: &StoreOptions) -> Result<Arc<dyn OutboxAdmin>, StoreError> {
+    Ok(Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?.admin)
 }
 
 pub(crate) fn kind(url: &str) -> Result<DatabaseKind, StoreError> {

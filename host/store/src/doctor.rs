@@ -74,6 +74,11 @@ pub async fn examine(options: &StoreOptions, snapshot_max: Duration) -> Result<V
         if let Ok(finding) = endpoints(schema, kind, options).await {
             findings.insert(at + 2, finding);
         }
+        if let Ok(false) = crate::has_stable_ids(options).await {
+            let advice = "stop all older relays, then run \"outboxd migrate --enable-features\"";
+            let found = format!("a fan-out copy that a failover repeats gets a new ID; to prevent that, {advice}");
+            findings.insert(at + 2, Finding::ok("stable IDs", found));
+        }
     }
     Ok(findings)
 }
@@ -154,18 +159,14 @@ pub(crate) fn schema(answer: Result<crate::Migrated, StoreError>) -> Finding {
             Finding::fail(CHECK, error.to_string(), "try again")
         }
         Err(error @ (StoreError::Broken(_) | StoreError::Refused(_))) => {
-            let error = error.to_string();
-            let advice = match PRIVILEGE_LACKING.iter().any(|code| error.ends_with(code)) {
+            let advice = match error.is_missing_privilege() {
                 true => GRANTS,
                 false => "run the outboxd that created this schema, or a newer one",
             };
-            Finding::fail(CHECK, error, advice)
+            Finding::fail(CHECK, error.to_string(), advice)
         }
     }
 }
-
-/// The ends of PostgreSQL's and MySQL's errors for a missing privilege.
-const PRIVILEGE_LACKING: [&str; 2] = ["(42501)", "(1142)"];
 
 /// The advice for a missing privilege.
 pub(crate) const GRANTS: &str = "grant it to the relay's role, as docs/reference/sql.md#privileges shows";

@@ -32,6 +32,11 @@ impl StoreError {
         matches!(self, StoreError::Broken(reason) if reason.ends_with(MISSING_ADVICE))
     }
 
+    /// Whether the role may not use a table or a column, by the codes of PostgreSQL and MySQL.
+    pub(crate) fn is_missing_privilege(&self) -> bool {
+        ["(42501)", "(1142)", "(1143)"].iter().any(|code| self.reason().ends_with(code))
+    }
+
     /// The error of a statement that did not answer in time.
     pub(crate) fn late(after: Duration) -> Self {
         StoreError::Unavailable(format!("no response within {:.1} s; the connection was closed", after.as_secs_f64()))

@@ -43,6 +43,7 @@ mod schema;
 mod servers;
 mod shared_limits;
 mod sqlite;
+mod stable_ids;
 mod statement;
 mod table;
 mod text;
@@ -91,3 +92,8 @@ pub use schema::{Migrated, Schema};
 pub use servers::{Prepare, SERVER_CONNECTIONS_MIN, ServerOptions, Servers};
 #[doc(hidden)]
 pub use shared_limits::{OutboxLimits, StoredLimit};
+#[doc(hidden)]
+pub use {
+    migrate::{enable_stable_ids, has_stable_ids},
+    stable_ids::OutboxStableIds,
+};

@@ -9,6 +9,7 @@ mod outbox;
 mod records;
 mod replay;
 mod schedules;
+mod shared_limits;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -49,6 +50,8 @@ pub(crate) struct Table {
     interventions: Vec<Intervention>,
     tallies: TallySheet,
     schedules: BTreeMap<String, StoredSchedule>,
+    /// The revision and the state of each shared limit.
+    limits: BTreeMap<String, (i64, String)>,
     endpoints: BTreeMap<String, endpoints::StoredEndpoint>,
     started: Instant,
     /// The time that [`MemoryStore::advance`] has added to the clock.
@@ -116,6 +119,7 @@ impl MemoryStore {
             interventions: Vec::new(),
             tallies: TallySheet::default(),
             schedules: BTreeMap::new(),
+            limits: BTreeMap::new(),
             endpoints: BTreeMap::new(),
             started: Instant::now(),
             ahead: Duration::ZERO,

@@ -48,8 +48,8 @@ pub async fn repair(options: &StoreOptions) -> Result<Option<String>, StoreError
     })
 }
 
-/// Enables cancel, replace, binary payloads and endpoints on a migrated outbox. Older relays would mishandle them and
-/// cannot be detected, so the operator stops them first. They refuse to start afterwards.
+/// Enables cancel, replace, binary payloads, endpoints and stable IDs on a migrated outbox. Older relays would mishandle them
+/// and cannot be detected, so the operator stops them first. Those before schema 7 refuse to start afterwards.
 ///
 /// It first builds the index of endpoint copies if that is missing, which reads the whole table and has no time limit.
 pub async fn enable_features(options: &StoreOptions) -> Result<(), StoreError> {
@@ -59,6 +59,23 @@ pub async fn enable_features(options: &StoreOptions) -> Result<(), StoreError> {
         DatabaseKind::MySql if is_enabled => Ok(()),
         DatabaseKind::MySql => within_a_minute(mysql::enable_features(options)).await,
         DatabaseKind::Sqlite => sqlite::enable_features(options).await,
+    }?;
+    enable_stable_ids(options).await
+}
+
+/// The part of [`enable_features`] that also applies to Citus, through its coordinator.
+pub async fn enable_stable_ids(options: &StoreOptions) -> Result<(), StoreError> {
+    match connect::admin(options).await?.stable_ids() {
+        Some(outbox) if !outbox.copies_have_stable_ids().await? => outbox.give_copies_stable_ids().await,
+        _ => Ok(()),
+    }
+}
+
+/// Connects once to read whether new copies get stable IDs.
+pub async fn has_stable_ids(options: &StoreOptions) -> Result<bool, StoreError> {
+    match connect::admin(options).await?.stable_ids() {
+        Some(outbox) => outbox.copies_have_stable_ids().await,
+        None => Ok(false),
     }
 }
 

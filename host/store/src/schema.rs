@@ -18,10 +18,13 @@ pub(crate) struct Migration<'a> {
 }
 
 /// The schema version that this binary migrates to.
-pub(crate) const VERSION: i64 = 7;
+pub(crate) const VERSION: i64 = 8;
+
+/// The first schema version that has all objects of the repeatable files.
+pub(crate) const REPEATABLE_VERSION: i64 = 7;
 
 /// The revision of the routines and triggers of PostgreSQL and SQLite, which change without a new schema version.
-pub(crate) const REVISION: u32 = 2;
+pub(crate) const REVISION: u32 = 3;
 
 /// The oldest schema version that this binary works on. Checkpoints, the audit log and rollups need a later one.
 pub(crate) const VERSION_MIN: i64 = 4;
@@ -119,8 +122,8 @@ pub(crate) fn records(
 /// Prints the migrations of a database that runs them in one transaction.
 pub(crate) fn print(names: &Names, versions: &str, record_sql: &Statement, migrations: &[Migration]) -> String {
     let mut text = format!("{};\n{}", versions.trim_end(), names.write_into(ENABLE_IF_NEW));
-    for Migration { version, works_with, text: sql } in migrations {
-        text += &format!("\n{}\n{};\n", names.write_into(sql), record(record_sql, *version, *works_with).trim_end());
+    for migration in migrations {
+        text += &format!("\n{}", names.write_into(migration.text));
     }
-    text
+    format!("{text}\n{}", records(record_sql, migrations, 1..=VERSION, false))
 }

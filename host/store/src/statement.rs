@@ -72,6 +72,11 @@ impl Statement {
         Statement { names: names.clone(), template, written: OnceLock::new() }
     }
 
+    /// Returns the outbox's quoted name for a slot, such as `{table}`.
+    pub(crate) fn name(&self, slot: &str) -> Arc<str> {
+        self.names.write_into(slot)
+    }
+
     /// Puts another statement in its place.
     pub(crate) fn replace(&mut self, template: &'static str) {
         *self = Statement::new(&self.names, template);
@@ -107,7 +112,7 @@ macro_rules! with_common_names {
             stamps stamp unstamp erase redrive retry_now take_back pause resume skip_key pause_key resume_key
             listed statuses checkpoint history keep interventions tallies replay_facts oldest_delivery insert_copies
             cancellations cancelled descendants spared cancel_remove cancel_free_keys cancel_expire cancel_record cancel_forget purge_replacements
-            schedules register_schedule record_tick publish_tick
+            schedules register_schedule record_tick publish_tick originals read_limit add_limit write_limit
             endpoint_of_tenants endpoint_targets endpoint_show endpoint_list endpoint_deliveries endpoint_health endpoint_counts endpoint_repaired
             endpoint_publish endpoint_add endpoint_update endpoint_rotate endpoint_disable endpoint_enable endpoint_delete
         }

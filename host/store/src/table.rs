@@ -5,10 +5,11 @@ use outboxd_core::{HEADERS_BYTES_MAX, TableName, backquoted, quoted};
 
 use crate::cancellations::IS_CANCELLATION;
 use crate::retries::UNCALLED;
+use crate::stable_ids::STABLE_IDS_STAMP;
 use crate::statement::Names;
 
 /// The tables and routines. Each one's slot is the end of its name. Not every database has all of them.
-const OBJECTS: &str = "control keys interventions tallies schedules replacements versions sleepers seq asleep readable \
+const OBJECTS: &str = "control keys interventions tallies schedules limits replacements versions sleepers seq asleep readable \
     new_id wake alone require_own require_features lock_shard publish publish_with publish_binary replace cancel cancel_id cancelled copy_topics withdraw \
     endpoints endpoint_deliveries endpoint_copies endpoint_call require_endpoints endpoint_check endpoint_new_secret endpoint_lock \
     endpoint_add endpoint_update endpoint_rotate endpoint_disable endpoint_enable endpoint_delete endpoint_test";
@@ -34,13 +35,14 @@ const INDEXES_AND_TRIGGERS: [(&str, &str); 16] = [
 ];
 
 /// The lineage of message `m` on MySQL, as `core/src/lineage.rs` stores it.
-const MYSQL_LINEAGE: [(&str, &str); 8] = [
+const MYSQL_LINEAGE: [(&str, &str); 9] = [
     (
         "own_id",
         "cast(lower(insert(insert(insert(insert(hex(m.id), 21, 0, '-'), 17, 0, '-'), 13, 0, '-'), 9, 0, '-')) as binary)",
     ),
     ("original_id", r#"cast(json_unquote(json_extract(m.headers, '$."outboxd-original"')) as binary)"#),
     ("via_id", r#"cast(json_unquote(json_extract(m.headers, '$."outboxd-via"')) as binary)"#),
+    ("stable_id", r#"cast(json_unquote(json_extract(m.headers, '$."outboxd-stable-id"')) as binary)"#),
     ("series_id", r#"cast(json_unquote(json_extract(m.headers, '$."outboxd-series"')) as binary)"#),
     (
         "original_topic",
@@ -180,6 +182,9 @@ impl Names {
         for (slot, suffix) in INDEXES_AND_TRIGGERS {
             names.set(slot, index(&table.derived(suffix)));
         }
+        names.set("stable_ids_stamp", STABLE_IDS_STAMP);
+        // Migrations are recorded after all of them have run, except that printed ones record version 7 first.
+        names.set_fragment("is_new", "not exists (select 1 from {versions} where version between 1 and 6)");
         names.set("is_cancellation", IS_CANCELLATION);
         names.set("is_first_attempt", is_first_attempt());
         names.set("headers_bytes_max", HEADERS_BYTES_MAX.to_string());

@@ -1,6 +1,6 @@
 -- Cancels one message, or its copies if it was copied already. It sets the same variables as a cancel by key.
 create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(old_id longtext character set utf8mb4)
-comment 'outboxd revision 15'
+comment 'outboxd revision 28'
 modifies sql data
 sql security invoker
 begin
@@ -22,7 +22,7 @@ begin
         where original_phase = 'delivered'
             and instr(t.topic, '/') > 0
             and (row_topic is null or substring(t.topic, instr(t.topic, '/') + 1) in (row_topic, '@endpoints'))
-            and cast(lower(old_id) as binary) in ({original_id}, {via_id})
+            and cast(lower(old_id) as binary) in ({original_id}, {via_id}, {stable_id})
         order by 1;
     declare continue handler for not found begin end;
     {preconditions};

@@ -1,5 +1,7 @@
 //! A running relay follows a promoted replica and rotated credentials.
 
+mod lost_commits;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -79,37 +81,6 @@ fn fail_over(pair: Pair) {
     let times = |id: &str| received.iter().filter(|request| request.id() == id).count();
     assert!(times(&new) >= 1 && times(&waiting) >= 1 && times(&leased) >= 2, "{received:?}");
     assert!(relay.is_running());
-}
-
-/// The replica has ten messages, but not the commits that delivered them.
-fn lose_commits(pair: Pair) {
-    let stage = Stage::on(pair.url);
-    let receiver = Receiver::start();
-    stage.install_ordered_webhook(&receiver.url("/"));
-    let publish = || stage.publish_lines_of_key("orders", "k", &vec!["1".to_owned(); 10]);
-    let replicated = publish();
-    let on_replica = || stage.outboxd(&["messages", "show", &replicated[9], "--database", &pair.replica_url]);
-    assert!(wait_for(PATIENCE, || on_replica().status.success()));
-    (pair.stop_replication)();
-    let lost = publish();
-    let _relay = stage.relay();
-    stage.wait_until_delivered(20);
-
-    (pair.end_primary)();
-    (pair.promote_replica)();
-    pair.name.lead_to(pair.replica_socket);
-    let new = publish();
-
-    stage.wait_until_delivered(20);
-    let ids = Vec::from_iter(receiver.received().iter().map(|request| request.id().to_owned()));
-    assert_eq!(ids, [replicated.clone(), lost, replicated, new].concat());
-}
-
-#[test]
-#[ignore = "tests/long failovers runs it"]
-fn a_replica_that_lost_commits_repeats_an_owners_messages_in_order_and_with_their_ids() {
-    fail_over_postgres(OldPrimary::Killed, lose_commits);
-    fail_over_mariadb(OldPrimary::Killed, lose_commits);
 }
 
 fn fail_over_postgres(old: OldPrimary, scenario: fn(Pair)) {

@@ -51,16 +51,16 @@ async fn endpoints_are_off_until_the_command_builds_their_index(store: TestStore
 }
 
 async fn features_of_schema_6_stay_enabled(store: TestStore) {
-    store.execute("drop table outbox_endpoints; delete from outbox_versions where version = 7").await.unwrap();
+    store.execute("drop table outbox_endpoints; delete from outbox_versions where version >= 7").await.unwrap();
 
-    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 6, to: 7 });
+    assert_eq!(migrate(&store.options).await.unwrap(), Migrated { from: 6, to: 8 });
 
     assert_eq!(store.admin.schema().await.unwrap(), Schema { has_endpoints: false, ..Schema::NEW });
 }
 
 async fn somebody_elses_table_of_endpoints_is_refused(store: TestStore) {
     let theirs = "drop table outbox_endpoints; create table outbox_endpoints (id integer primary key)";
-    store.execute(&format!("{theirs}; delete from outbox_versions where version = 7")).await.unwrap();
+    store.execute(&format!("{theirs}; delete from outbox_versions where version >= 7")).await.unwrap();
 
     let error = migrate(&store.options).await.unwrap_err().to_string();
 
@@ -71,7 +71,7 @@ async fn somebody_elses_table_of_endpoints_is_refused(store: TestStore) {
 async fn producers_continue_during_the_upgrade_and_an_interrupted_index_build_is_repeated() {
     let store = TestStore::postgres().await;
     store.execute("drop table outbox_endpoints; drop index outbox_by_endpoint").await.unwrap();
-    store.execute("delete from outbox_versions where version = 7").await.unwrap();
+    store.execute("delete from outbox_versions where version >= 7").await.unwrap();
     let (mut slow, mut watcher) = (store.postgres_connection().await, store.postgres_connection().await);
     let mut slow = slow.begin().await.unwrap();
     sqlx::query("insert into shop.outbox (topic, payload) values ('a', '1')").execute(&mut *slow).await.unwrap();

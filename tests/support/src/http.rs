@@ -8,10 +8,19 @@ use crate::wait_for;
 
 /// Sends a GET and returns head and body, or an empty string if nothing listens.
 pub fn get(address: &str, path: &str) -> String {
+    send(address, &format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n"))
+}
+
+/// Like [`get`], for a POST of JSON.
+pub fn post(address: &str, path: &str, body: &serde_json::Value) -> String {
+    let content = format!("content-type: application/json\r\ncontent-length: {}", body.to_string().len());
+    send(address, &format!("POST {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n{content}\r\n\r\n{body}"))
+}
+
+fn send(address: &str, request: &str) -> String {
     let mut response = String::new();
     if let Ok(mut stream) = TcpStream::connect(address) {
         stream.set_read_timeout(Some(PATIENCE)).expect("set");
-        let request = format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).expect("sent");
         stream.read_to_string(&mut response).expect("a response");
     }

@@ -32,6 +32,7 @@ const FOLDER_PREFIX: &str = "obx-";
 
 /// A server that a test may kill, freeze and restart. Removed when dropped.
 pub struct TestPostgres {
+    programs: PathBuf,
     folder: PathBuf,
     sync: Sync,
     settings: Vec<String>,
@@ -66,6 +67,13 @@ impl TestPostgres {
         Self::start_with(&[&["listen_addresses=127.0.0.1", &format!("port={port}")], settings].concat())
     }
 
+    /// Starts a server of the latest major version, instead of the system's.
+    pub fn start_latest() -> Self {
+        let programs = crate::tools::tool("postgresql").join("bin");
+        let folder = initialized_folder(&programs);
+        Self::over(programs, folder, Sync::On, &[], Vec::new())
+    }
+
     /// Starts a streaming standby of this server.
     pub fn standby(&self) -> Self {
         let (programs, folder) = (Self::programs(), new_folder(&std::env::temp_dir()));
@@ -74,7 +82,7 @@ impl TestPostgres {
         backup.arg(&self.folder).arg("--pgdata").arg(folder.join("data")).current_dir(&folder).env("HOME", &folder);
         unprivileged(&mut backup);
         run(&mut backup);
-        Self::over(folder, Sync::On, &[], Vec::new())
+        Self::over(programs, folder, Sync::On, &[], Vec::new())
     }
 
     /// Starts a server with its data under the folder `parent`, for example on a small disk. The path must be short,
@@ -203,15 +211,21 @@ impl TestPostgres {
     fn with(sync: Sync, settings: &[&str], parent: &Path, environment: Vec<(&'static str, String)>) -> Self {
         let (template, folder) = (template(), new_folder(parent));
         run(Command::new("cp").arg("-a").arg(template).arg(folder.join("data")));
-        Self::over(folder, sync, settings, environment)
+        Self::over(Self::programs(), folder, sync, settings, environment)
     }
 
     /// Starts a server on the data in `folder`.
-    fn over(folder: PathBuf, sync: Sync, settings: &[&str], environment: Vec<(&'static str, String)>) -> Self {
+    fn over(
+        programs: PathBuf,
+        folder: PathBuf,
+        sync: Sync,
+        settings: &[&str],
+        environment: Vec<(&'static str, String)>,
+    ) -> Self {
         let port = settings.iter().find_map(|setting| setting.strip_prefix("port=")?.parse().ok()).unwrap_or(PORT);
         let settings = settings.iter().map(|setting| setting.to_string()).collect();
         let (starter, child, databases) = (Starter::ending_with(libc::SIGQUIT), Mutex::default(), AtomicU32::new(0));
-        let postgres = TestPostgres { folder, sync, settings, environment, starter, child, databases, port };
+        let postgres = TestPostgres { programs, folder, sync, settings, environment, starter, child, databases, port };
         postgres.restart();
         postgres
     }
@@ -254,7 +268,7 @@ impl TestPostgres {
             return;
         }
         let log = fs::File::options().create(true).append(true).open(self.folder.join("log")).expect("open the log");
-        let mut command = Command::new(Self::programs().join("postgres"));
+        let mut command = Command::new(self.programs.join("postgres"));
         command.arg("-D").arg(self.folder.join("data")).arg("-k").arg(&self.folder);
         let mut settings =
             vec!["listen_addresses=", "max_connections=200", "shared_buffers=64MB", "max_prepared_transactions=10"];
@@ -287,26 +301,29 @@ impl Drop for TestPostgres {
 /// A freshly initialised data folder, made once per process and copied for each server.
 fn template() -> &'static Path {
     static TEMPLATE: OnceLock<PathBuf> = OnceLock::new();
-    TEMPLATE.get_or_init(|| {
-        let (programs, folder) = (TestPostgres::programs(), new_folder(&std::env::temp_dir()));
-        let data = folder.join("data");
-        let mut command = Command::new(programs.join("initdb"));
-        command.arg("-D").arg(&data).args([
-            "-U",
-            "postgres",
-            "-A",
-            "trust",
-            "-N",
-            "-E",
-            "UTF8",
-            "--locale=C",
-            "--no-instructions",
-        ]);
-        command.env("LC_ALL", "C");
-        unprivileged(&mut command);
-        run(&mut command);
-        data
-    })
+    TEMPLATE.get_or_init(|| initialized_folder(&TestPostgres::programs()).join("data"))
+}
+
+/// Makes a server's folder, with an empty cluster in `data`.
+fn initialized_folder(programs: &Path) -> PathBuf {
+    let folder = new_folder(&std::env::temp_dir());
+    let data = folder.join("data");
+    let mut command = Command::new(programs.join("initdb"));
+    command.arg("-D").arg(&data).args([
+        "-U",
+        "postgres",
+        "-A",
+        "trust",
+        "-N",
+        "-E",
+        "UTF8",
+        "--locale=C",
+        "--no-instructions",
+    ]);
+    command.env("LC_ALL", "C");
+    unprivileged(&mut command);
+    run(&mut command);
+    folder
 }
 
 /// Makes a folder that belongs to the server's user. The name is short, since a socket's path has at most 107 bytes.

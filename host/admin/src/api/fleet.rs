@@ -23,6 +23,7 @@ use crate::fleet::{FleetAdmin, Selection};
 use crate::operations::across::{Across, Named};
 use crate::operations::activity::Activity;
 use crate::operations::find::{self, Found};
+use crate::operations::stable_ids::row_id;
 use crate::query::{Fields, KeysQuery, parse_id};
 use crate::{schedules, topics};
 
@@ -161,6 +162,7 @@ async fn get_message(
 ) -> Result<Response, Problem> {
     let id = parse_id(&id?.0)?;
     let outbox = selection.outbox_of(id).await?;
+    let id = row_id(&*outbox.handle.store, id).await?;
     let story = outbox.handle.story(id).await?.ok_or_else(|| Problem::NotFound(format!("there is no message {id}")))?;
     Ok(Json(Named { outbox: outbox.name, item: story }).into_response())
 }

@@ -14,6 +14,7 @@ use crate::error::Problem;
 use crate::fleet::OutboxStatus;
 use crate::operations::activity::Activity;
 use crate::operations::causes::Causes;
+use crate::operations::stable_ids::row_id;
 use crate::operations::story::Story;
 use crate::operations::{filter, find};
 use crate::query::{Fields, KeysQuery, parse_id};
@@ -193,7 +194,7 @@ pub async fn get_message(
     id: Result<Path<String>, PathRejection>,
 ) -> Result<Json<Story>, Problem> {
     let Path(id) = id?;
-    let message = admin.story(parse_id(&id)?).await?;
+    let message = admin.story(row_id(&*admin.store, parse_id(&id)?).await?).await?;
     message.map(Json).ok_or_else(|| Problem::NotFound(format!("there is no message {id}")))
 }
 

@@ -16,6 +16,7 @@ use super::{related, waits};
 use crate::Admin;
 use crate::error::Problem;
 use crate::operations::format::{number, pretty_json, sentence, short_digest, short_id, trace_id};
+use crate::operations::stable_ids::row_id;
 use crate::operations::story::{Children, Story, is_redriven_before, is_replayed_before};
 use crate::query::parse_id;
 
@@ -28,7 +29,7 @@ pub async fn show(
     State(admin): State<Admin>,
     id: Result<Path<String>, PathRejection>,
 ) -> Result<Response, ProblemPage> {
-    let id = parse_id(&id?.0)?;
+    let id = row_id(&*admin.store, parse_id(&id?.0)?).await?;
     let Some(story) = admin.story(id).await? else { return deleted(&admin, id).await };
     let (message, summary) = (&story.message, &story.message.summary);
     // Each refresh searches for related messages, so a page that can no longer change is left alone.

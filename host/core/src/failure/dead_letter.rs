@@ -27,6 +27,8 @@ pub fn dead_letter_event(topic: &str, message: &Message, reason: Reason, error: 
         data["tenant"] = json!(tenant);
         data["endpoint_id"] = json!(message.key);
         data["message_id"] = json!(EndpointCopy::restore(message).id.to_string());
+    } else if message.shown_id() != message.id {
+        data["message_id"] = json!(message.shown_id().to_string());
     }
     Some(Draft {
         topic: topic.into(),

@@ -19,7 +19,8 @@ impl Call {
     /// `None` for a single message, whose key is its ID.
     pub(super) fn batch_key(&self) -> Option<String> {
         let claims = self.batch.as_deref().filter(|claims| claims.len() > 1)?;
-        let digest = claims.iter().fold(Sha256::new(), |hash, claim| hash.chain_update(claim.message.id.0.as_bytes()));
+        let digest =
+            claims.iter().fold(Sha256::new(), |hash, claim| hash.chain_update(claim.message.shown_id().0.as_bytes()));
         let digest = digest.finalize();
         Some(uuid::Builder::from_custom_bytes(std::array::from_fn(|index| digest[index])).into_uuid().to_string())
     }

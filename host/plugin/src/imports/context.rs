@@ -45,7 +45,7 @@ impl Host for CallState {
             .call
             .claim
             .as_ref()
-            .map(|claim| Checkpoint::idempotency_key(last, claim.message.id))
+            .map(|claim| Checkpoint::idempotency_key(last, claim.message.shown_id()))
             .unwrap_or_default())
     }
 

@@ -126,7 +126,7 @@ async fn call(
         pacing: control.pacing.clone(),
     };
     let input = CallInput::of_batch(claims.clone(), bounds.clone(), control);
-    let texts: Vec<_> = claims.iter().map(|claim| (claim.message.id.to_string(), headers_of(claim))).collect();
+    let texts: Vec<_> = claims.iter().map(|claim| (claim.message.shown_id().to_string(), headers_of(claim))).collect();
     let messages: Vec<Message<'_>> =
         claims.iter().zip(&texts).map(|(claim, (id, headers))| message_of(setup, claim, id, headers)).collect();
     let is_dry_run = gateway.is_some();

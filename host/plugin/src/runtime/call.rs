@@ -136,7 +136,7 @@ async fn call(
         outbox: control.outbox,
         recipient: control.recipient,
     };
-    let (id, headers) = (claim.message.id.to_string(), headers_of(claim));
+    let (id, headers) = (claim.message.shown_id().to_string(), headers_of(claim));
     let message = message_of(setup, claim, &id, &headers);
     let is_dry_run = gateway.is_some();
     let mut instance = match gateway {
@@ -169,7 +169,7 @@ async fn call(
 }
 
 pub(super) fn headers_of(claim: &Claim) -> Vec<(&str, &str)> {
-    claim.message.headers.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect()
+    claim.message.shown_headers().map(|(name, value)| (name.as_str(), value.as_str())).collect()
 }
 
 /// Returns the message as the guest receives it.

@@ -38,7 +38,7 @@ pub(super) struct Member {
 /// Responds to every member.
 pub(super) async fn deliver(sandbox: &Arc<Sandbox>, version: &Version, mut members: Vec<Member>, opened: Instant) {
     // The same messages then always make the same call, with the same idempotency key.
-    members.sort_unstable_by_key(|member| member.claim.message.id);
+    members.sort_by_cached_key(|member| member.claim.message.shown_id());
     let bisection = Bisection::new(members);
     let mut delivery =
         Delivery { sandbox, version, bisection, isolated: vec![], has_succeeded: false, has_split: false };

@@ -206,7 +206,7 @@ impl Database {
                 let drop = AssertSqlSafe(format!(
                     "drop table if exists {table}, {table}_control, {table}_keys, {table}_versions, {table}_orders;
                      drop table if exists {table}_interventions, {table}_tallies, {table}_schedules;
-                     drop table if exists {table}_replacements, {table}_endpoints;
+                     drop table if exists {table}_replacements, {table}_endpoints, {table}_limits;
                      drop view if exists {table}_endpoint_deliveries;
                      drop procedure if exists {table}_endpoint_add;
                      drop procedure if exists {table}_endpoint_update;

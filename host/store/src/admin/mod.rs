@@ -120,6 +120,17 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
         Err(StoreError::Broken("this store keeps nothing about plugins".into()))
     }
 
+    #[doc(hidden)]
+    fn limits(&self) -> Result<&dyn crate::OutboxLimits, StoreError> {
+        Err(StoreError::Broken("this store keeps no shared limits".into()))
+    }
+
+    /// Returns `None` for a store that cannot be restored.
+    #[doc(hidden)]
+    fn stable_ids(&self) -> Option<&dyn crate::OutboxStableIds> {
+        None
+    }
+
     /// Summarizes the delivered messages, from a bounded number of rows. Returns `None` if there are none.
     async fn kept(&self) -> Result<Option<crate::Kept>, StoreError> {
         Ok(None)

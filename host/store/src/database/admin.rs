@@ -105,6 +105,14 @@ impl<D: Database> OutboxAdmin for D {
         self.execute(query!(self.sql().unstamp, STAMP, key.unwrap_or_default())).await.map(drop)
     }
 
+    fn limits(&self) -> Result<&dyn crate::OutboxLimits, StoreError> {
+        Ok(self)
+    }
+
+    fn stable_ids(&self) -> Option<&dyn crate::OutboxStableIds> {
+        Some(self)
+    }
+
     fn deploys(&self) -> Result<&dyn crate::OutboxDeploys, StoreError> {
         Ok(self)
     }

@@ -39,7 +39,10 @@ impl Proof {
     }
 }
 
-async fn read_stamps<T: DeserializeOwned>(database: &impl Database, kind: &str) -> Result<Vec<T>, StoreError> {
+pub(super) async fn read_stamps<T: DeserializeOwned>(
+    database: &impl Database,
+    kind: &str,
+) -> Result<Vec<T>, StoreError> {
     let keys: Vec<(Text,)> = database.rows(query!(database.sql().stamps, kind)).await?;
     Ok(keys.iter().filter_map(|(key,)| serde_json::from_str(key.0.strip_prefix(kind)?).ok()).collect())
 }

@@ -8,6 +8,8 @@ mod endpoints;
 mod records;
 mod replay;
 mod schedules;
+mod shared_limits;
+mod stable_ids;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,6 +97,8 @@ pub(crate) enum Reader {
     /// The delivery loop, just before a claim.
     Claim,
     Attempt,
+    /// The writer of results, just before a settle.
+    Settle,
     Maintenance,
     Operator,
 }
@@ -113,6 +117,9 @@ pub(crate) trait Database: Send + Sync {
 
     /// Returns how many rows the statement changed.
     async fn execute(&self, query: Query) -> Result<u64, StoreError>;
+
+    /// Like [`Database::execute`], on the connections of [`Reader::Attempt`].
+    async fn execute_for_attempt(&self, query: Query) -> Result<u64, StoreError>;
 
     /// Runs `first`, and `then` in the same transaction if `first` matched a row. Returns whether it did.
     async fn execute_if(&self, first: Query, then: Query) -> Result<bool, StoreError>;

@@ -3,7 +3,8 @@
 use async_trait::async_trait;
 use outboxd_core::MessageId;
 
-use super::{Database, query};
+use super::stable_ids::CopySources;
+use super::{Database, Reader, query};
 use crate::admin::replay::facts;
 use crate::{NewCopy, OutboxReplay, ReplayFacts, Requeue, StoreError};
 
@@ -22,6 +23,12 @@ impl<D: Database> OutboxReplay for D {
     }
 
     async fn insert_copies(&self, copies: &[NewCopy]) -> Result<u64, StoreError> {
-        self.waking(self.write_copies(copies).await)
+        let originals = copies.iter().map(|copy| (copy.original, copy.topic.as_str())).collect();
+        let sources = CopySources::read(self, Reader::Operator, originals).await?;
+        let mut copies = copies.to_vec();
+        for copy in &mut copies {
+            copy.headers.extend(sources.header(copy.original, &copy.topic));
+        }
+        self.waking(self.write_copies(&copies).await)
     }
 }

@@ -1,11 +1,10 @@
 //! Implements [`OutboxSchedules`].
 
 use async_trait::async_trait;
-use outboxd_core::Draft;
-use serde_json::json;
 
+use super::stable_ids::tick_seed;
 use super::{Database, query};
-use crate::{OutboxSchedules, StoreError, StoredSchedules, Tick};
+use crate::{OutboxSchedules, OutboxStableIds as _, StoreError, StoredSchedules, Tick};
 
 #[async_trait]
 impl<D: Database> OutboxSchedules for D {
@@ -14,13 +13,12 @@ impl<D: Database> OutboxSchedules for D {
     }
 
     async fn register_schedule(&self, name: &str, timetable: &str) -> Result<(), StoreError> {
+        // Whichever backup has the schedule must have the seed.
+        tick_seed(self).await?;
         self.execute(query!(self.sql().register_schedule, name, timetable)).await.map(drop)
     }
 
-    async fn publish_tick(&self, Tick { schedule, at_ms, message, expires_at_ms }: &Tick) -> Result<bool, StoreError> {
-        let Draft { topic, key, payload, headers, .. } = message;
-        let headers = json!(headers).to_string();
-        let publish = query!(self.sql().publish_tick, topic, key.as_deref(), payload, headers, *expires_at_ms);
-        self.waking(self.execute_if(query!(self.sql().record_tick, schedule, *at_ms), publish).await)
+    async fn publish_tick(&self, tick: &Tick) -> Result<bool, StoreError> {
+        self.publish_tick_of("", tick).await
     }
 }

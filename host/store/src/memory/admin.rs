@@ -210,6 +210,10 @@ impl OutboxAdmin for MemoryStore {
         Ok(old.len() as u64)
     }
 
+    fn limits(&self) -> Result<&dyn crate::OutboxLimits, StoreError> {
+        Ok(self)
+    }
+
     fn replays(&self) -> Result<&dyn crate::OutboxReplay, StoreError> {
         Ok(self)
     }

@@ -40,6 +40,7 @@ impl Database for MySql {
     async fn rows_for<T: AnyRow>(&self, reader: Reader, query: Query) -> Result<Vec<T>, StoreError> {
         match reader {
             Reader::Claim => self.claims.rows(bound(query)).await,
+            Reader::Settle => self.settles.rows(bound(query)).await,
             Reader::Attempt => self.checkpoints.rows(bound(query)).await,
             Reader::Maintenance | Reader::Operator => self.people.rows(bound(query)).await,
         }
@@ -47,6 +48,10 @@ impl Database for MySql {
 
     async fn execute(&self, query: Query) -> Result<u64, StoreError> {
         self.people.change(bound(query)).await
+    }
+
+    async fn execute_for_attempt(&self, query: Query) -> Result<u64, StoreError> {
+        self.checkpoints.change(bound(query)).await
     }
 
     async fn execute_if(&self, first: Query, then: Query) -> Result<bool, StoreError> {

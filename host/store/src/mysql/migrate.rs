@@ -26,7 +26,7 @@ use crate::{Printed, Procedures, StoreError, StoreOptions, Verdict};
 
 /// The file of version 5 ends by dropping and creating the procedures, which would revoke the grants on them. That part is
 /// left out: see [`procedures`].
-pub(super) fn migrations() -> [Migration<'static>; 3] {
+pub(super) fn migrations() -> [Migration<'static>; 4] {
     let file = include_str!("../../../../migrations/mysql/0005_outbox.sql");
     let tables = file.split_once("\ndrop procedure").map_or(file, |(tables, _)| tables);
     [
@@ -37,6 +37,7 @@ pub(super) fn migrations() -> [Migration<'static>; 3] {
             text: include_str!("../../../../migrations/mysql/0006_producers_and_schedules.sql"),
         },
         Migration { version: 7, works_with: 5, text: include_str!("../../../../migrations/mysql/0007_endpoints.sql") },
+        Migration { version: 8, works_with: 5, text: include_str!("../../../../migrations/mysql/0008_limits.sql") },
     ]
 }
 
@@ -50,11 +51,12 @@ const VIEWS_REVISION: u32 = 27;
 pub(super) const LOCK_WAIT_S: u64 = 50;
 
 /// A column that tells each of our tables from somebody else's. Tables are never adopted.
-const OWN: [(&str, &str); 5] = [
+const OWN: [(&str, &str); 6] = [
     ("{versions}", "works_with"),
     ("{table}", "lapses"),
     ("{control}", "paused_at"),
     ("{keys}", "is_free"),
+    ("{limits}", "relay_shares"),
     ("{endpoints}", "previous_secret_expires_at"),
 ];
 
@@ -225,6 +227,8 @@ async fn is_there(session: &mut Session<'_>, names: &Names, (table, column): (&s
 const RECORD_PRINTED: &str = "\
 -- A new outbox has no older relays, so it starts with every feature enabled.
 insert ignore into {versions} (version, works_with)
+select 8, coalesce(max(works_with), 7) from {versions} where version > 0
+union all
 select 7, coalesce(max(works_with), 7) from {versions} where version > 0
 union all
 select 6, 5

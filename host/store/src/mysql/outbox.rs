@@ -99,6 +99,7 @@ impl DeliveryStore for MySql {
     async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         let effects = Effects::of(settlements, notes);
         self.binary_gate.check(&effects, self).await?;
+        let effects = effects.with_stable_ids(self).await?;
         let statuses =
             match self.change(settlements, Change::settles(settlements, self.on_delivered, notes)?, &effects).await {
                 Err(StoreError::Refused(error)) if self.on_delivered == OnDelivered::Delete => {

@@ -10,13 +10,15 @@ use super::migrate::{LOCK_WAIT_S, VIEWS, applied, connected, lock, migrations};
 use super::session::{Session, answer};
 use crate::error::MYSQL_TABLE_MISSING;
 use crate::objects::{self, Comparison, Found, Object};
-use crate::schema::VERSION;
+use crate::schema::REPEATABLE_VERSION;
 use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
 static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let migrations = migrations().map(|migration| (migration.version, migration.text));
-    objects::read([(5, include_str!("sql/versions.sql"))].into_iter().chain(migrations).chain([(VERSION, VIEWS)]))
+    objects::read(
+        [(5, include_str!("sql/versions.sql"))].into_iter().chain(migrations).chain([(REPEATABLE_VERSION, VIEWS)]),
+    )
 });
 
 pub(super) async fn compare(session: &mut Session<'_>, table: &TableName) -> Result<Comparison, StoreError> {

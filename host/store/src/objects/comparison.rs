@@ -9,7 +9,7 @@ use super::{Kind, Object, trigger_body};
 use crate::doctor::{Finding, Verdict};
 use crate::from_row::from_row;
 use crate::row::VersionRow;
-use crate::schema::{Migrated, REVISION, Schema, VERSION, plan};
+use crate::schema::{Migrated, REPEATABLE_VERSION, REVISION, Schema, VERSION, plan};
 use crate::statement::Names;
 use crate::text::Text;
 use crate::{StoreError, doctor};
@@ -244,7 +244,8 @@ fn problem(
     (table, names): (&TableName, &Names),
 ) -> Option<Problem> {
     if found.is_empty() {
-        let is_of_later_revision = revision.is_lt() && object.kind == Kind::Routine && object.version == VERSION;
+        let is_of_later_revision =
+            revision.is_lt() && object.kind == Kind::Routine && object.version == REPEATABLE_VERSION;
         return Some(if is_of_later_revision { Problem::Outdated } else { Problem::Missing });
     }
     let expected = names.write_into(object.body()?);

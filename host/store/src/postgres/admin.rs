@@ -49,6 +49,11 @@ impl Database for Postgres {
         Ok(self.people.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
     }
 
+    async fn execute_for_attempt(&self, query: Query) -> Result<u64, StoreError> {
+        let query = self.bound(query);
+        Ok(self.checkpoints.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
+    }
+
     async fn execute_if(&self, first: Query, then: Query) -> Result<bool, StoreError> {
         let (first, then) = (self.bound(first), self.bound(then));
         let written = self.people.transact(move |connection| {
@@ -182,6 +187,7 @@ impl Postgres {
     async fn fetch<T: for<'r> FromRow<'r, PgRow>>(&self, reader: Reader, query: Bound) -> Result<Vec<T>, StoreError> {
         let group = match reader {
             Reader::Claim => &self.claims,
+            Reader::Settle => &self.settles,
             Reader::Attempt => &self.checkpoints,
             Reader::Maintenance | Reader::Operator => &self.people,
         };

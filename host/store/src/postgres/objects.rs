@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use crate::objects::{self, Kind, Object};
-use crate::schema::{Migration, VERSION};
+use crate::schema::{Migration, REPEATABLE_VERSION};
 
 pub(super) const MIGRATIONS: &[Migration] = &[
     Migration { version: 1, works_with: 1, text: include_str!("../../../../migrations/postgres/0001_outbox.sql") },
@@ -21,6 +21,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
         text: include_str!("../../../../migrations/postgres/0006_producers_and_schedules.sql"),
     },
     Migration { version: 7, works_with: 1, text: include_str!("../../../../migrations/postgres/0007_endpoints.sql") },
+    Migration { version: 8, works_with: 1, text: include_str!("../../../../migrations/postgres/0008_limits.sql") },
 ];
 
 /// Functions that work with every version of the schema and with relays of any version. Older ones are replaced without
@@ -37,7 +38,7 @@ pub(super) const REPEATABLE: &str = concat!(
 
 pub(super) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
-    let latest = [REPEATABLE, include_str!("sql/endpoint_index.sql")].map(|text| (VERSION, text));
+    let latest = [REPEATABLE, include_str!("sql/endpoint_index.sql")].map(|text| (REPEATABLE_VERSION, text));
     let mut objects =
         objects::read([(1, include_str!("sql/versions.sql"))].into_iter().chain(migrations).chain(latest));
     // An adopted table may have another one. `details.sql` finds a table that has none.

@@ -113,6 +113,7 @@ impl DeliveryStore for Postgres {
     async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         let effects = Effects::of(settlements, notes);
         self.binary_gate.check(&effects, self).await?;
+        let effects = effects.with_stable_ids(self).await?;
         let settled = if settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered)) {
             self.delete(settlements, &effects).await
         } else {

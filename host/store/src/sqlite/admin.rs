@@ -51,6 +51,11 @@ impl Database for Sqlite {
         Ok(self.write(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
     }
 
+    /// SQLite has one writer at a time. Searches don't use its connection.
+    async fn execute_for_attempt(&self, query: Query) -> Result<u64, StoreError> {
+        Database::execute(self, query).await
+    }
+
     async fn execute_if(&self, first: Query, then: Query) -> Result<bool, StoreError> {
         Ok(self.execute_both(first, |changed| changed > 0, then).await?.0 > 0)
     }

@@ -31,6 +31,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
         text: include_str!("../../../../migrations/sqlite/0006_producers_and_schedules.sql"),
     },
     Migration { version: 7, works_with: 1, text: include_str!("../../../../migrations/sqlite/0007_endpoints.sql") },
+    Migration { version: 8, works_with: 1, text: include_str!("../../../../migrations/sqlite/0008_limits.sql") },
 ];
 
 /// The objects that hold no data. Older ones are replaced without a new schema version.
@@ -72,7 +73,12 @@ async fn apply(connection: &mut SqliteConnection, options: &StoreOptions) -> Res
         transaction.commit().await?;
         return Ok(plan);
     }
-    refuse_foreign(&mut transaction, table, &[("endpoints", &["previous_secret_expires_at"])]).await?;
+    refuse_foreign(
+        &mut transaction,
+        table,
+        &[("endpoints", &["previous_secret_expires_at"]), ("limits", &["relay_shares"])],
+    )
+    .await?;
     if plan.from == 0 {
         let columns = sqlx::query(AssertSqlSafe(sql.columns.clone())).bind(table.table());
         if !options.adopts && columns.fetch_optional(&mut *transaction).await?.is_some() {

@@ -108,6 +108,7 @@ impl DeliveryStore for Sqlite {
     async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         let (ended, effects) = (ended(settlements), Effects::of(settlements, notes));
         self.binary_gate.check(&effects, self).await?;
+        let effects = effects.with_stable_ids(self).await?;
         let only_deletes = settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered));
         if !end_turns(settlements) && only_deletes && !effects.publishes() {
             match self.delete_all(settlements).await {

@@ -11,13 +11,13 @@ use super::Statements;
 use super::connect::parse;
 use super::migrate::{MIGRATIONS, REPEATABLE, applied, execute, record_versions};
 use crate::objects::{self, Comparison, Kind, Object};
-use crate::schema::VERSION;
+use crate::schema::REPEATABLE_VERSION;
 use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
 static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
-    let latest = [REPEATABLE, include_str!("sql/endpoint_index.sql")].map(|text| (VERSION, text));
+    let latest = [REPEATABLE, include_str!("sql/endpoint_index.sql")].map(|text| (REPEATABLE_VERSION, text));
     let mut objects =
         objects::read([(1, include_str!("sql/versions.sql"))].into_iter().chain(migrations).chain(latest));
     // SQLite can neither drop nor add one.

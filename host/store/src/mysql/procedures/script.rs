@@ -31,7 +31,7 @@ pub(super) const PROCEDURES: &[Procedure] = procedures! {
     publish_with 17
     publish 18
     cancel 14
-    cancel_id 15
+    cancel_id 28
     replace 16
     publish_binary 19
     endpoint_add 20

@@ -1,5 +1,6 @@
--- The newest applied version, and the oldest version whose binaries work on it.
-select version, works_with
+-- The newest applied version, and the oldest version whose binaries work on it. Older binaries enable the features only in the
+-- row of version 7.
+select version, (select max(works_with) from {versions} where version > 0) as works_with
 from {versions}
 where version > 0
 order by version desc

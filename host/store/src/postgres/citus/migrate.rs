@@ -10,13 +10,20 @@ use crate::migrate::within_a_minute;
 use crate::postgres::migrate::{applied, exists, refuse_old};
 use crate::postgres::{LOCK_TIMEOUT, connector};
 use crate::schema::{VERSION, plan};
+use crate::statement::Names;
 use crate::{Migrated, Printed, StoreError, StoreOptions};
 
 const MIGRATION: &str = include_str!("../../../../../migrations/citus/0007_outbox.sql");
 
-const _: () = assert!(VERSION == 7, "a new schema version needs a migration for Citus too");
+/// Relays reach the limits through the coordinator, so their table is an ordinary one.
+const LIMITS: &str = concat!(
+    include_str!("../../../../../migrations/postgres/0008_limits.sql"),
+    "\ninsert into {versions} (version, works_with) values (8, 7);\n"
+);
 
-/// Creates the outbox beside the distributed table `colocate_with`, unless it exists.
+const _: () = assert!(VERSION == 8, "a new schema version needs a migration for Citus too");
+
+/// Creates the outbox beside the distributed table `colocate_with`, or upgrades it.
 pub async fn migrate(options: &StoreOptions, colocate_with: &TableName) -> Result<Migrated, StoreError> {
     within_a_minute(async {
         let mut connection = connector(options)?.open().await?.connection;
@@ -51,8 +58,8 @@ async fn apply(
         )));
     }
     let plan = plan(applied(&mut transaction, &names).await?, table)?;
-    if plan.from == 0 {
-        let statements = format!("{}{}", settings(), names.write_into(MIGRATION));
+    if plan.from < plan.to {
+        let statements = format!("{}{}", settings(), migrations_after(plan.from, names));
         sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut *transaction).await?;
     }
     transaction.commit().await?;
@@ -61,11 +68,17 @@ async fn apply(
 
 /// Returns the SQL that creates the outbox. It needs no database connection.
 pub fn print_migration(table: &TableName, colocate_with: &TableName, printed: Printed) -> String {
-    let statements = names_beside(table, colocate_with).write_into(MIGRATION);
+    let statements = migrations_after(0, names_beside(table, colocate_with));
     match printed {
         Printed::Transaction => format!("begin;\n\n{}{statements}\ncommit;\n", settings()),
-        Printed::Statements => statements.to_string(),
+        Printed::Statements => statements,
     }
+}
+
+fn migrations_after(version: i64, mut names: Names) -> String {
+    names.set("is_new", (version == 0).to_string());
+    let missing = [(7, MIGRATION), (8, LIMITS)].into_iter().filter(|(own, _)| *own > version);
+    Vec::from_iter(missing.map(|(_, text)| names.write_into(text))).join("\n")
 }
 
 fn settings() -> String {

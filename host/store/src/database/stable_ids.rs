@@ -1,0 +1,97 @@
+//! Reads what the IDs of copies and ticks are derived from, and implements [`OutboxStableIds`].
+
+use std::collections::{BTreeSet, HashMap};
+
+use async_trait::async_trait;
+use outboxd_core::{CopyTopic, Draft, Lineage, MessageId};
+use serde_json::json;
+use uuid::Uuid;
+
+use super::deploys::read_stamps;
+use super::{Database, Reader, query};
+use crate::effects::Effects;
+use crate::row::headers;
+use crate::stable_ids::{CopySource, STABLE_IDS_STAMP, id_of_tick};
+use crate::text::Text;
+use crate::{OutboxAdmin, OutboxStableIds, StoreError, Tick};
+
+/// Starts a key in the control table, and is followed by a random string in JSON.
+const TICK_SEED: &str = "the IDs of ticks are derived from: ";
+
+#[async_trait]
+impl<D: Database> OutboxStableIds for D {
+    async fn copies_have_stable_ids(&self) -> Result<bool, StoreError> {
+        Ok(!self.rows::<(Text,)>(query!(self.sql().stamps, STABLE_IDS_STAMP)).await?.is_empty())
+    }
+
+    async fn give_copies_stable_ids(&self) -> Result<(), StoreError> {
+        self.execute(query!(self.sql().stamp, STABLE_IDS_STAMP)).await.map(drop)
+    }
+
+    async fn publish_tick_of(&self, outbox: &str, tick: &Tick) -> Result<bool, StoreError> {
+        let Tick { schedule, at_ms, message: Draft { topic, key, payload, headers, .. }, expires_at_ms } = tick;
+        let seed = tick_seed(self).await?;
+        // A clone has the same seed, so these tell it from a restore.
+        let table = self.sql().publish_tick.name("{table}").replace(['"', '`'], "");
+        let environment = OutboxAdmin::environments(self).await?.into_iter().min().unwrap_or_default();
+        let id = id_of_tick(&[&seed, outbox, &table, &environment], schedule, *at_ms);
+        let headers = json!(headers).to_string();
+        let publish = query!(self.sql().publish_tick, topic, key.as_deref(), payload, headers, *expires_at_ms, id);
+        self.waking(self.execute_if(query!(self.sql().record_tick, schedule, *at_ms), publish).await)
+    }
+}
+
+/// Returns the outbox's seed, and stores one if there is none. A migration doesn't, because its database may be a template
+/// for others. Relays that race store several, and then all use the least.
+pub(super) async fn tick_seed(database: &impl Database) -> Result<String, StoreError> {
+    if let Some(seed) = read_stamps::<String>(database, TICK_SEED).await?.into_iter().min() {
+        return Ok(seed);
+    }
+    let seed = Uuid::now_v7().to_string();
+    match database.execute(query!(database.sql().stamp, format!("{TICK_SEED}{}", json!(seed)))).await {
+        // A role that may not write the control table still publishes ticks, with random IDs.
+        Err(error) if !error.is_missing_privilege() => Err(error),
+        _ => Ok(seed),
+    }
+}
+
+/// The messages that subscribers' copies are made from, by their rows' IDs. Empty unless stable IDs are enabled.
+pub(super) struct CopySources(HashMap<MessageId, CopySource>);
+
+impl CopySources {
+    /// Each of `copies` is an original with the topic of its copy. Endpoints see the original's ID, so they need no statement.
+    pub(super) async fn read(
+        database: &impl Database,
+        reader: Reader,
+        copies: Vec<(MessageId, &str)>,
+    ) -> Result<Self, StoreError> {
+        let for_subscribers = copies.into_iter().filter(|(_, topic)| !CopyTopic::is_for_endpoints(topic));
+        let ids = Vec::from_iter(BTreeSet::from_iter(for_subscribers.map(|(id, _)| id)));
+        if ids.is_empty() {
+            return Ok(CopySources(HashMap::new()));
+        }
+        let rows = database.rows_for(reader, query!(database.sql().originals, &ids[..])).await?;
+        let source = |(id, created_at_ms, topic, stored): (Text, Option<i64>, Text, Text)| {
+            let id = MessageId(id.0.parse().ok()?);
+            Some((id, CopySource::new(id, created_at_ms.unwrap_or(0), &topic.0, &headers(&stored.0))))
+        };
+        Ok(CopySources(rows.into_iter().filter_map(source).collect()))
+    }
+
+    /// Returns the header that holds a copy's stable ID, if it gets one.
+    pub(super) fn header(&self, original: MessageId, topic: &str) -> Option<(String, String)> {
+        let source = self.0.get(&original).filter(|_| !CopyTopic::is_for_endpoints(topic))?;
+        Some(Lineage::header_of_stable_id(source.id_of_copy(topic)))
+    }
+}
+
+impl Effects {
+    pub(crate) async fn with_stable_ids(mut self, database: &impl Database) -> Result<Effects, StoreError> {
+        let copies = self.copies.iter().map(|(held, copy)| (held.id, copy.topic.as_str())).collect();
+        let sources = CopySources::read(database, Reader::Settle, copies).await?;
+        for (held, copy) in &mut self.copies {
+            copy.headers.extend(sources.header(held.id, &copy.topic));
+        }
+        Ok(self)
+    }
+}

@@ -1,0 +1,9 @@
+-- What the stable IDs of these messages' copies are derived from, or no rows if those are not enabled: $1 ids.
+select
+    m.id::text,
+    case when isfinite(m.created_at) then floor(extract(epoch from m.created_at::timestamptz) * 1000)::bigint end,
+    m.topic::text,
+    coalesce(m.headers::text, '{}')
+from {table} as m
+where m.id = any ($1::uuid[])
+    and exists (select 1 from {control} as c where c.topic = '' and c.key = {stable_ids_stamp_literal})

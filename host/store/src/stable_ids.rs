@@ -1,0 +1,82 @@
+//! Derives the IDs of copies and ticks, so that one which is published again after a failover or a restore keeps its ID.
+//!
+//! A tick's derived ID is that of its row. A copy's is in a header, because its row's ID must begin with the time of the
+//! original's delivery, by which the original's page finds it. Never change a formula: relays of all versions have to agree.
+
+use async_trait::async_trait;
+use outboxd_core::{Lineage, MessageId};
+use sha2::{Digest as _, Sha256};
+use uuid::{Builder, Uuid, Version};
+
+use crate::{StoreError, Tick};
+
+/// The key in the control table that enables the stable IDs of copies. Older relays ignore their header, so a retry could
+/// change its ID while any of them runs.
+pub(crate) const STABLE_IDS_STAMP: &str = "copies have stable IDs";
+
+#[async_trait]
+pub trait OutboxStableIds: Send + Sync {
+    async fn copies_have_stable_ids(&self) -> Result<bool, StoreError>;
+
+    /// Applies to the copies that are made from now on.
+    async fn give_copies_stable_ids(&self) -> Result<(), StoreError>;
+
+    /// Publishes a tick for one of a relay's several outboxes, which may be clones of each other.
+    async fn publish_tick_of(&self, outbox: &str, tick: &Tick) -> Result<bool, StoreError>;
+}
+
+/// Identifies a message that is copied. A producer may reuse the ID of a deleted message, so the time is a part of it.
+#[derive(Clone, Copy)]
+pub(crate) struct CopySource {
+    id: MessageId,
+    at_ms: i64,
+}
+
+impl CopySource {
+    pub(crate) fn new(row_id: MessageId, created_at_ms: i64, topic: &str, headers: &[(String, String)]) -> Self {
+        let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+        let id = Lineage::stable_id(topic, header).unwrap_or(row_id);
+        // A repeated tick is created later than the first one.
+        let at_ms = if Lineage::is_from_tick(header) { id.time_ms() } else { created_at_ms };
+        CopySource { id, at_ms }
+    }
+
+    /// The copy's topic names its subscriber.
+    pub(crate) fn id_of_copy(self, topic: &str) -> MessageId {
+        derive(Version::Custom, self.at_ms, &["copy", &self.id.to_string(), topic])
+    }
+}
+
+/// `outbox` lists what tells this outbox from others.
+pub(crate) fn id_of_tick(outbox: &[&str], schedule: &str, at_ms: i64) -> MessageId {
+    derive(Version::SortRand, at_ms, &[&["tick", schedule], outbox].concat())
+}
+
+/// Returns a UUID that has the time in its first 48 bits, followed by a digest of all arguments.
+fn derive(version: Version, at_ms: i64, parts: &[&str]) -> MessageId {
+    let mut hash = Sha256::new_with_prefix(at_ms.to_be_bytes());
+    for part in parts {
+        hash.update(part);
+        hash.update([0]);
+    }
+    let digest = hash.finalize();
+    let digest = u128::from_be_bytes(std::array::from_fn(|index| digest[index]));
+    let time = at_ms.clamp(0, (1 << 48) - 1) as u128;
+    let bytes = Uuid::from_u128((time << 80) | (digest >> 48)).into_bytes();
+    MessageId(Builder::from_custom_bytes(bytes).with_version(version).into_uuid())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: MessageId = MessageId(Uuid::from_u128(7));
+
+    #[test]
+    fn the_formulas_never_change() {
+        let copy = CopySource::new(ID, 1000, "orders", &[]).id_of_copy("crm/orders");
+
+        assert_eq!(copy.to_string(), "00000000-03e8-880e-a3bc-8fb544b3455a");
+        assert_eq!(id_of_tick(&["seed", "eu"], "report", 1000).to_string(), "00000000-03e8-7ca2-99f8-7df245f7e61c");
+    }
+}

@@ -2,10 +2,12 @@
 
 mod admin;
 mod brokers;
+mod compat;
 mod credentials;
 pub mod database_name;
 mod environment;
 mod error;
+mod limits;
 mod outboxes;
 #[cfg(test)]
 mod page;
@@ -38,16 +40,29 @@ use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 /// Database of the outbox if no setting names one.
 pub const DATABASE_DEFAULT: &str = "sqlite:outbox.db";
 
+pub use compat::resolve;
 pub use environment::Environment;
 pub use error::WrongSettings;
+#[doc(hidden)]
+pub use limits::LimitConfig;
 pub use outboxes::{
     Changes, Cluster, DISCOVERY_ROWS_MAX, DISCOVERY_TIMEOUT, Discovery, Listing, MigrateMode, OUTBOX_DEFAULT,
     OutboxConfig, OutboxSource,
 };
-pub use resolve::{Overrides, Purpose, resolve};
+#[doc(hidden)]
+pub use resolve::resolve_settings;
+pub use resolve::{Overrides, Purpose};
 pub use secret::SecretFiles;
 pub use server_credentials::DatabaseCredential;
 pub use source::Source;
+
+/// The whole configuration. [`Config`] is released and cannot grow, so new settings go here.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub config: Config,
+    pub limits: BTreeMap<String, LimitConfig>,
+}
 
 /// Settings from flags, environment and `outboxd.toml`, with defaults for the others.
 #[derive(Clone, Debug)]

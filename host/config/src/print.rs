@@ -9,7 +9,14 @@ use outboxd_plugin::{Pooling, Watch};
 use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 
 use super::database_name::without_password;
-use super::{Config, MigrateMode, OutboxConfig, OutboxSource};
+use super::{Config, LimitConfig, MigrateMode, OutboxConfig, OutboxSource};
+
+#[doc(hidden)]
+pub fn settings(settings: &super::Settings) -> String {
+    let mut lines = vec![configuration(&settings.config)];
+    lines.extend(settings.limits.iter().flat_map(|(name, config)| limit(name, config)));
+    lines.join("\n")
+}
 
 pub fn configuration(config: &Config) -> String {
     let Config { relay, retry, retention, ceiling, roots, trust, .. } = config;
@@ -148,6 +155,14 @@ fn entry(source: &OutboxSource) -> Vec<String> {
             format!("interval = {}", time(cluster.interval)),
         ]);
     }
+    lines
+}
+
+fn limit(name: &str, limit: &LimitConfig) -> Vec<String> {
+    let mut lines = vec![String::new(), format!("[limits.{name}]")];
+    lines.extend(limit.rate.iter().map(|(_, text)| format!("rate = {}", quoted(text))));
+    lines.extend(limit.concurrency.map(|calls| format!("concurrency = {calls}")));
+    lines.extend(limit.outbox.iter().map(|outbox| format!("outbox = {}", quoted(&outbox.name))));
     lines
 }
 

@@ -102,6 +102,16 @@ impl Reader {
         })
     }
 
+    /// Reads the rate of a plugin, or of a limit that plugins share.
+    #[doc(hidden)]
+    pub fn rate_limit(&self, key: &str) -> Option<outboxd_core::Rate> {
+        let calls = self.rate(key)?;
+        if !(1.0 / 3600.0..=100_000.0).contains(&calls) {
+            self.error(key, "must be between 1/h and 100000/s");
+        }
+        outboxd_core::Rate::per_second(calls)
+    }
+
     /// Reads a size in bytes, such as `"64MiB"`, `"1 KiB"`, `"512B"`, `"10MB"`.
     pub fn size(&self, key: &str) -> Option<u64> {
         self.read(key, r#"a size such as "512KiB", "64MiB" or "1GiB""#, |value| match value {

@@ -70,7 +70,8 @@ fn hint(entry: &str, names: &[String]) -> String {
     }
 }
 
-fn source(section: &Reader, name: &str, only: Option<&str>, context: &Context<'_>) -> Option<OutboxSource> {
+/// Reads one entry. `only` narrows it to one of the outboxes that it discovers.
+pub(crate) fn source(section: &Reader, name: &str, only: Option<&str>, context: &Context<'_>) -> Option<OutboxSource> {
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
     if !is_plain || !(1..=64).contains(&name.len()) {
         section.error(name, "the name of an outbox has 1 to 64 letters, digits, hyphens and underscores");

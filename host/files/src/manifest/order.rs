@@ -1,6 +1,5 @@
 //! Parses a manifest's ordering, per-key concurrency and rate limits.
 
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use outboxd_base::toml_reader::Reader;
@@ -23,15 +22,8 @@ pub(super) fn spacing(limits: &Reader) -> Duration {
     spacing.clamp(SPACING_MIN, SPACING_MAX)
 }
 
-/// Anything slower is better served by scheduling, and no relay reaches the upper bound.
-const RATE_PER_SECOND: RangeInclusive<f64> = 1.0 / 3600.0..=100_000.0;
-
 pub(super) fn rate(limits: &Reader) -> Option<Rate> {
-    let calls = limits.rate("rate")?;
-    if !RATE_PER_SECOND.contains(&calls) {
-        limits.error("rate", "must be between 1/h and 100000/s");
-    }
-    Rate::per_second(calls)
+    limits.rate_limit("rate")
 }
 
 pub(super) fn order(reader: &Reader, limits: &Reader) -> Order {

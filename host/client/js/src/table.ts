@@ -62,6 +62,7 @@ const TABLE_SUFFIXES = [
   'endpoints',
   'interventions',
   'keys',
+  'limits',
   'publish_binary',
   'readable',
   'replace',

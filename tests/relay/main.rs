@@ -49,6 +49,7 @@ mod replay;
 mod restores;
 mod schedules;
 mod service;
+mod shared_limits;
 mod simulated_responses;
 mod source_plugins;
 mod stable_ids;

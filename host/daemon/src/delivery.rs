@@ -17,6 +17,8 @@ use tracing::warn;
 
 use super::loading::{Loading, RequiredPlugins};
 use super::options::{plugin_options_beside, relay_options};
+use super::shared_limits::SharedLimits;
+use super::tasks::Tasks;
 use crate::process::proxy;
 use outboxd_config::{Config, WrongSettings};
 #[cfg(feature = "otel")]
@@ -98,6 +100,10 @@ impl Delivery {
             #[cfg(feature = "otel")]
             traces,
         })
+    }
+
+    pub fn shared_limits(&self, single: Option<&Store>, tasks: &Tasks) -> SharedLimits {
+        SharedLimits::new(self.dispatcher.clone(), self.databases.clone(), single, tasks)
     }
 
     /// Sends the spans that are left to their collector.

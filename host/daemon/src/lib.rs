@@ -9,6 +9,7 @@ mod discovery;
 mod environment;
 mod fleet;
 mod known_plugins;
+mod limit_store;
 mod loading;
 mod once;
 mod open;
@@ -19,6 +20,7 @@ pub mod process;
 mod rds;
 mod reload;
 mod rotation;
+mod shared_limits;
 mod tasks;
 
 use std::convert::identity;
@@ -39,11 +41,11 @@ use self::delivery::Delivery;
 use self::environment::Guard;
 use self::fleet::Supervisor;
 use self::outbox::OpenOutbox;
-use self::reload::{LoadConfig, Reload};
+use self::reload::{LoadSettings, Reload};
 use self::tasks::Tasks;
 use crate::process::systemd;
-use outboxd_config::Config;
 use outboxd_config::database_name::without_password;
+use outboxd_config::{Config, Settings};
 
 pub use compat::{run_all_once, run_once};
 pub use discovery::Watcher;
@@ -74,10 +76,10 @@ impl Daemon {
     /// `None` if `shutdown` comes first. Each SIGHUP calls `load`.
     #[doc(hidden)]
     pub async fn open(
-        config: Config,
+        Settings { config, limits }: Settings,
         options: &StoreOptions,
         required: RequiredPlugins,
-        load: LoadConfig,
+        load: LoadSettings,
         metrics: PrometheusHandle,
         shutdown: &CancellationToken,
     ) -> anyhow::Result<Option<Daemon>> {
@@ -100,6 +102,8 @@ impl Daemon {
         };
         let admin_address = server.as_ref().map(|server| server.address);
         let delivery = Delivery::prepare(&config, store.as_ref(), admin_address, required)?;
+        let mut shared_limits = delivery.shared_limits(store.as_ref(), &tasks);
+        shared_limits.apply(&config, &limits);
         delivery.loading.first_live().await;
 
         let tokens = Tokens::of(&config);
@@ -144,7 +148,8 @@ impl Daemon {
         tasks.start(|end| metrics::upkeep_until(metrics, end));
         tasks.start(|end| outboxd_relay::metrics::export_limits_until(delivery.dispatcher.clone(), end));
         let announcement = announcement(&config);
-        let reload = Reload { load, config, retention, tokens, sources, plugins: delivery.plugins.clone() };
+        let reload =
+            Reload { load, config, retention, tokens, sources, plugins: delivery.plugins.clone(), shared_limits };
         tasks.start(|end| reload.at_each(hangup, end));
         Ok(Some(Daemon { delivery, outboxes, tasks, announcement }))
     }

@@ -21,22 +21,26 @@ use super::environment::Guard;
 use super::loading::{Loading, RequiredPlugins};
 use super::open::open;
 use super::outbox::OpenOutbox;
+use super::tasks::Tasks;
 use crate::process::logging;
-use outboxd_config::Config;
+use outboxd_config::Settings;
 
 /// Delivers what is due and says on stderr what came of it. A database that is unavailable is an error.
 pub async fn deliver_once(
-    config: &Config,
+    Settings { config, limits, .. }: &Settings,
     options: &StoreOptions,
     required: RequiredPlugins,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<Stopped> {
     let store = open(config, options).await?;
     let mut delivery = Delivery::prepare(config, Some(&store), None, required)?;
+    let tasks = Tasks::default();
+    delivery.shared_limits(Some(&store), &tasks).apply(config, limits);
     let guard = Guard::new(store.admin.clone(), config);
     let outbox = OpenOutbox::new(None, store, guard, &delivery.plugins, delivery.dispatcher.clone(), config).await;
     let (handlers, relay) = (delivery.handlers.clone(), outbox.relay(identity));
     let delivered = deliver_due(&outbox, &relay, &*handlers, &delivery.loading, |_| true, shutdown).await;
+    tasks.end().await;
     delivery.finish_traces().await;
     let (stopped, scheduled) = delivered?;
     logging::say(&format!("outboxd: {}", outbox.recent.summary()));

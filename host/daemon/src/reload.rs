@@ -1,5 +1,5 @@
-//! SIGHUP reads `outboxd.toml` and the plugins folder again. Secrets, credentials, logins of brokers, `[retention]` and
-//! the value of `admin_token` change at once, and entries of `[outboxes]` are added and removed. A log line names the
+//! SIGHUP reads `outboxd.toml` and the plugins folder again. Secrets, credentials, logins of brokers, `[retention]`, `[limits]`
+//! and the value of `admin_token` change at once, and entries of `[outboxes]` are added and removed. A log line names the
 //! other changed keys, which need a restart. A file with a mistake changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,15 +17,16 @@ use tracing::{info, warn};
 
 use super::admin_server::Tokens;
 use super::rotation;
+use super::shared_limits::SharedLimits;
 use crate::process::systemd;
 use outboxd_config::print::configuration;
-use outboxd_config::{Config, OutboxSource};
+use outboxd_config::{Config, OutboxSource, Settings};
 
 /// Reads the configuration again, with the flags that the relay was started with.
-pub type LoadConfig = Box<dyn Fn() -> anyhow::Result<Config> + Send + Sync>;
+pub type LoadSettings = Box<dyn Fn() -> anyhow::Result<Settings> + Send + Sync>;
 
 pub struct Reload {
-    pub load: LoadConfig,
+    pub load: LoadSettings,
     /// Configuration that the relay runs with.
     pub config: Config,
     pub retention: Arc<ArcSwap<Retention>>,
@@ -33,6 +34,7 @@ pub struct Reload {
     /// The entries of `[outboxes]` that are served, if the relay started with any.
     pub sources: Option<watch::Sender<Vec<OutboxSource>>>,
     pub plugins: Arc<PluginHost>,
+    pub shared_limits: SharedLimits,
 }
 
 impl Reload {
@@ -69,7 +71,7 @@ impl Reload {
     }
 
     fn reload(&mut self) {
-        let read = match (self.load)() {
+        let Settings { config: read, limits } = match (self.load)() {
             Ok(read) => read,
             Err(error) => {
                 let error = format!("{error:#}").replace('\n', "; ");
@@ -80,10 +82,10 @@ impl Reload {
         self.add_and_remove_outboxes(&read);
         let restart = needs_restart(&self.config, &read);
         if restart.is_empty() {
-            info!("SIGHUP: credentials, secrets, admin_token and retention were reloaded");
+            info!("SIGHUP: limits, credentials, secrets, admin_token and retention were reloaded");
         } else {
             warn!(
-                "SIGHUP: credentials, secrets, admin_token and retention were reloaded, but a restart is needed for {}",
+                "SIGHUP: limits, credentials, secrets, admin_token and retention were reloaded, but a restart is needed for {}",
                 restart.join(", ")
             );
         }
@@ -107,6 +109,7 @@ impl Reload {
         }
         self.config.retention.dead = read.retention.dead;
         self.retention.store(Arc::new(self.config.retention));
+        self.shared_limits.apply(&self.config, &limits);
         // This comes last, because a new outbox may log in with a new credential.
         if let Some(sources) = &self.sources {
             sources.send_replace(self.config.outboxes.clone());
@@ -185,11 +188,14 @@ fn entries(config: &Config) -> BTreeMap<String, toml::Value> {
 
 #[cfg(test)]
 mod tests {
+    use outboxd_base::handler::adapt;
+    use outboxd_core::Jitter;
+    use outboxd_relay::delivery::Dispatcher;
     use tempfile::TempDir;
 
     use super::*;
     use crate::plugin_options;
-    use outboxd_config::{Environment, Overrides, Purpose, WrongSettings, resolve};
+    use outboxd_config::{Environment, Overrides, Purpose, WrongSettings, resolve_settings};
     use outboxd_plugin::PluginOptions;
 
     /// Prepares a reload, and the folder with its configuration.
@@ -198,17 +204,20 @@ mod tests {
         let file = dir.path().join("outboxd.toml");
         std::fs::write(&file, text).unwrap();
         let overrides = Overrides { plugins: Some(dir.path().join("plugins")), ..Overrides::default() };
-        let load: LoadConfig = Box::new(move || {
+        let load: LoadSettings = Box::new(move || {
             let text = std::fs::read_to_string(&file)?;
-            Ok(resolve(Some((&file, &text)), overrides.clone(), &Environment::of_process(), Purpose::Plugins)
+            Ok(resolve_settings(Some((&file, &text)), overrides.clone(), &Environment::of_process(), Purpose::Plugins)
                 .map_err(WrongSettings)?)
         });
-        let config = load().unwrap();
+        let config = load().unwrap().config;
         let options = PluginOptions { cache_dir: None, ..plugin_options(&config, vec![]) };
         let plugins = PluginHost::start(options).unwrap();
         let retention = Arc::new(ArcSwap::from_pointee(config.retention));
         let tokens = Tokens::of(&config);
-        (Reload { load, config, retention, tokens, sources: None, plugins }, dir)
+        let settings = config.relay.settings(1 << 30);
+        let dispatcher = Dispatcher::new(adapt(plugins.handlers()), settings, Arc::new(|| Jitter::new(0.5)));
+        let shared_limits = SharedLimits::new(dispatcher, Default::default(), None, &Default::default());
+        (Reload { load, config, retention, tokens, sources: None, plugins, shared_limits }, dir)
     }
 
     /// Replaces the configuration by `text` and reloads it. Answers the new retention and the keys that need a restart.
@@ -216,7 +225,7 @@ mod tests {
         let before = reload.config.clone();
         std::fs::write(dir.path().join("outboxd.toml"), text).unwrap();
         let read = (reload.load)();
-        let restart = read.map(|read| needs_restart(&before, &read)).unwrap_or_default();
+        let restart = read.map(|read| needs_restart(&before, &read.config)).unwrap_or_default();
         reload.reload();
         (**reload.retention.load(), restart)
     }

@@ -11,7 +11,7 @@ use tracing::Instrument as _;
 /// its end.
 const ENDS_WITHIN: Duration = Duration::from_secs(1);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Tasks {
     tasks: TaskTracker,
     end: CancellationToken,

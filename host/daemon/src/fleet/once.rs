@@ -16,19 +16,23 @@ use crate::loading::RequiredPlugins;
 use crate::once::deliver_due;
 use crate::outbox::OpenOutbox;
 use crate::process::logging;
-use outboxd_config::{Config, OutboxConfig, OutboxSource};
+use crate::tasks::Tasks;
+use outboxd_config::{OutboxConfig, OutboxSource, Settings};
 
 /// Delivers what is due in every outbox, and says on stderr what came of it.
 pub async fn deliver_all_once(
-    config: &Config,
+    Settings { config, limits, .. }: &Settings,
     required: RequiredPlugins,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<Stopped> {
     let mut delivery = Delivery::prepare(config, None, None, required)?;
+    let tasks = Tasks::default();
+    delivery.shared_limits(None, &tasks).apply(config, limits);
     let shared = Shared::new(config, &delivery);
     shared.protect_all().await;
     let entries = join_all(config.outboxes.iter().map(|source| run_entry(&shared, source, shutdown))).await;
     shutdown.run_until_cancelled(delivery.loading.ended()).await;
+    tasks.end().await;
     delivery.finish_traces().await;
 
     let (total, mut stopped, mut failed) = (Recent::default(), Stopped::Drained, Vec::new());

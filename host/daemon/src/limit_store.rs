@@ -1,0 +1,69 @@
+//! Reaches the outbox that stores a shared limit.
+//!
+//! With several outboxes it connects by itself: this relay may not serve that outbox, or may stop serving it while the calls
+//! of others still need their share.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use outboxd_config::{Config, OutboxConfig};
+use outboxd_core::connection::SeenAddresses;
+use outboxd_store::{Notify, OutboxAdmin, OutboxLimits, Store, StoreError, StoreOptions, StoredLimit};
+use tokio::sync::OnceCell;
+
+use crate::environment::Guard;
+use crate::options::outbox_options;
+
+pub enum LimitStore {
+    /// The relay's only outbox.
+    Single(Arc<dyn OutboxAdmin>),
+    Named(Box<NamedOutbox>),
+}
+
+/// It is opened when a limit first has work.
+pub struct NamedOutbox {
+    config: Config,
+    outbox: OutboxConfig,
+    databases: SeenAddresses,
+    opened: OnceCell<Arc<dyn OutboxAdmin>>,
+}
+
+impl LimitStore {
+    pub fn named(config: &Config, outbox: &OutboxConfig, databases: SeenAddresses) -> LimitStore {
+        LimitStore::Named(Box::new(NamedOutbox {
+            config: config.clone(),
+            outbox: outbox.clone(),
+            databases,
+            opened: OnceCell::new(),
+        }))
+    }
+
+    async fn limits(&self) -> Result<&dyn OutboxLimits, StoreError> {
+        match self {
+            LimitStore::Single(store) => store.limits(),
+            LimitStore::Named(named) => named.opened.get_or_try_init(|| named.open()).await?.limits(),
+        }
+    }
+}
+
+impl NamedOutbox {
+    async fn open(&self) -> Result<Arc<dyn OutboxAdmin>, StoreError> {
+        let options =
+            outbox_options(&self.config, &self.outbox).map_err(|error| StoreError::Broken(format!("{error:#}")))?;
+        let options = StoreOptions { notify: Notify::PollOnly, seen_addresses: self.databases.clone(), ..options };
+        let store = Store::connect(&options).await?.admin;
+        Guard::new(store.clone(), &self.config).check_at_start().await?;
+        Ok(store)
+    }
+}
+
+#[async_trait]
+impl OutboxLimits for LimitStore {
+    async fn read_limit(&self, name: &str) -> Result<StoredLimit, StoreError> {
+        self.limits().await?.read_limit(name).await
+    }
+
+    async fn write_limit(&self, name: &str, revision: i64, state: &str) -> Result<bool, StoreError> {
+        self.limits().await?.write_limit(name, revision, state).await
+    }
+}

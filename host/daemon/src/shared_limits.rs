@@ -1,0 +1,81 @@
+//! Applies `[limits]`, at the start and at each SIGHUP, and runs the task that renews this relay's share of each limit.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use outboxd_config::{Config, LimitConfig, OutboxConfig};
+use outboxd_core::connection::SeenAddresses;
+use outboxd_core::shared_limit::SharedLimit;
+use outboxd_relay::delivery::Dispatcher;
+use outboxd_store::Store;
+use tracing::{Instrument as _, error_span, warn};
+
+use crate::limit_store::LimitStore;
+use crate::tasks::Tasks;
+
+/// `None` stands for a relay's single database.
+type OutboxName = Option<String>;
+
+pub struct SharedLimits {
+    dispatcher: Arc<Dispatcher>,
+    databases: SeenAddresses,
+    tasks: Tasks,
+    stores: BTreeMap<OutboxName, Arc<LimitStore>>,
+    /// The limits that have a task. That of a removed limit stays, and runs no statement.
+    started: BTreeMap<String, OutboxName>,
+}
+
+impl SharedLimits {
+    /// End `tasks` only after the calls have drained, since that gives up the shares.
+    pub fn new(
+        dispatcher: Arc<Dispatcher>,
+        databases: SeenAddresses,
+        single: Option<&Store>,
+        tasks: &Tasks,
+    ) -> SharedLimits {
+        SharedLimits {
+            dispatcher,
+            databases,
+            tasks: tasks.clone(),
+            stores: BTreeMap::from_iter(single.map(|store| (None, Arc::new(LimitStore::Single(store.admin.clone()))))),
+            started: BTreeMap::new(),
+        }
+    }
+
+    pub fn apply(&mut self, config: &Config, limits: &BTreeMap<String, LimitConfig>) {
+        let mut numbers = BTreeMap::new();
+        for (name, LimitConfig { rate, concurrency, outbox }) in limits {
+            if !self.started.contains_key(name) {
+                self.start(config, name, outbox.as_ref());
+            }
+            if self.started.get(name) != Some(&name_of(outbox.as_ref())) {
+                warn!("SIGHUP: a restart is needed for limits.{name}.outbox");
+            }
+            numbers.insert(
+                name.clone(),
+                SharedLimit { rate: rate.as_ref().map(|(rate, _)| *rate), concurrency: *concurrency },
+            );
+        }
+        self.dispatcher.set_limits(numbers);
+    }
+
+    fn start(&mut self, config: &Config, name: &str, outbox: Option<&OutboxConfig>) {
+        let outbox_name = name_of(outbox);
+        if let Some(outbox) = outbox {
+            self.stores
+                .entry(outbox_name.clone())
+                .or_insert_with(|| LimitStore::named(config, outbox, self.databases.clone()).into());
+        }
+        // The file has changed from several outboxes to a single database, which is not open.
+        let Some(store) = self.stores.get(&outbox_name).cloned() else { return };
+        self.started.insert(name.into(), outbox_name);
+        let dispatcher = self.dispatcher.clone();
+        let span = error_span!("limits", limit = name);
+        let name = name.to_owned();
+        self.tasks.start(|end| async move { dispatcher.share_limit(&name, store, end).await }.instrument(span));
+    }
+}
+
+fn name_of(outbox: Option<&OutboxConfig>) -> OutboxName {
+    outbox.map(|outbox| outbox.name.clone())
+}

@@ -198,8 +198,8 @@ impl Scheduler {
         };
         let expires_at_ms = expires.map(|expires| at_ms.saturating_add_unsigned(expires.as_millis() as u64));
         let tick = Tick { schedule: name.clone(), at_ms, message: schedule.message(at_ms), expires_at_ms };
-        let is_published = match store.stable_ids().zip(self.outbox.as_deref()) {
-            Some((store, outbox)) => store.publish_tick_of(outbox, &tick).await?,
+        let is_published = match store.stable_ids() {
+            Some(store) => store.publish_tick_of(self.outbox.as_deref().unwrap_or_default(), &tick).await?,
             None => store.publish_tick(&tick).await?,
         };
         if is_published {

@@ -21,7 +21,7 @@ pub trait OutboxStableIds: Send + Sync {
     /// Applies to the copies that are made from now on.
     async fn give_copies_stable_ids(&self) -> Result<(), StoreError>;
 
-    /// Publishes a tick for one of a relay's several outboxes, which may be clones of each other.
+    /// Publishes a tick under its derived ID. `outbox` tells clones apart, and is empty for a relay's only outbox.
     async fn publish_tick_of(&self, outbox: &str, tick: &Tick) -> Result<bool, StoreError>;
 }
 

@@ -1,10 +1,12 @@
 //! Implements [`OutboxSchedules`].
 
 use async_trait::async_trait;
+use outboxd_core::MessageId;
+use uuid::Uuid;
 
-use super::stable_ids::tick_seed;
+use super::stable_ids::{publish_tick_as, tick_seed};
 use super::{Database, query};
-use crate::{OutboxSchedules, OutboxStableIds as _, StoreError, StoredSchedules, Tick};
+use crate::{OutboxSchedules, StoreError, StoredSchedules, Tick};
 
 #[async_trait]
 impl<D: Database> OutboxSchedules for D {
@@ -19,6 +21,6 @@ impl<D: Database> OutboxSchedules for D {
     }
 
     async fn publish_tick(&self, tick: &Tick) -> Result<bool, StoreError> {
-        self.publish_tick_of("", tick).await
+        publish_tick_as(self, MessageId(Uuid::now_v7()), tick).await
     }
 }

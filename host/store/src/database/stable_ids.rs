@@ -29,16 +29,20 @@ impl<D: Database> OutboxStableIds for D {
     }
 
     async fn publish_tick_of(&self, outbox: &str, tick: &Tick) -> Result<bool, StoreError> {
-        let Tick { schedule, at_ms, message: Draft { topic, key, payload, headers, .. }, expires_at_ms } = tick;
         let seed = tick_seed(self).await?;
         // A clone has the same seed, so these tell it from a restore.
         let table = self.sql().publish_tick.name("{table}").replace(['"', '`'], "");
         let environment = OutboxAdmin::environments(self).await?.into_iter().min().unwrap_or_default();
-        let id = id_of_tick(&[&seed, outbox, &table, &environment], schedule, *at_ms);
-        let headers = json!(headers).to_string();
-        let publish = query!(self.sql().publish_tick, topic, key.as_deref(), payload, headers, *expires_at_ms, id);
-        self.waking(self.execute_if(query!(self.sql().record_tick, schedule, *at_ms), publish).await)
+        let id = id_of_tick(&[&seed, outbox, &table, &environment], &tick.schedule, tick.at_ms);
+        publish_tick_as(self, id, tick).await
     }
+}
+
+pub(super) async fn publish_tick_as(database: &impl Database, id: MessageId, tick: &Tick) -> Result<bool, StoreError> {
+    let Tick { schedule, at_ms, message: Draft { topic, key, payload, headers, .. }, expires_at_ms } = tick;
+    let headers = json!(headers).to_string();
+    let publish = query!(database.sql().publish_tick, topic, key.as_deref(), payload, headers, *expires_at_ms, id);
+    database.waking(database.execute_if(query!(database.sql().record_tick, schedule, *at_ms), publish).await)
 }
 
 /// Returns the outbox's seed, and stores one if there is none. A migration doesn't, because its database may be a template

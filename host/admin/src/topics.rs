@@ -12,6 +12,7 @@ use super::Admin;
 use crate::operations::activity::Activity;
 use crate::operations::causes::{self, Causes};
 use crate::operations::filter::Query;
+use crate::operations::traffic::Traffic;
 
 /// The longest wait for the sums of the fleet: the overview must come while the database hangs.
 const TALLIES_WITHIN: Duration = Duration::from_secs(2);
@@ -71,17 +72,17 @@ pub fn by_need(admin: &Admin, activity: &Activity) -> Vec<Topic> {
 }
 
 /// The attempts of all relays, or of this one if the database cannot tell them.
-pub async fn activity(admin: &Admin, period: Period, topics: &[String]) -> Activity {
+pub async fn traffic(admin: &Admin, period: Period, topics: &[String]) -> Traffic {
     let (tallying, answers) = (&admin.recent.tallying, admin.snapshot.load().answers());
     if answers && let Ok(Some(tallies)) = timeout(TALLIES_WITHIN, tallying.of_fleet(&*admin.store, period)).await {
-        return Activity::new(&tallies, period, topics, true);
+        return Traffic::new(&tallies, period, topics, true);
     }
-    Activity::new(&tallying.of_this_relay(period), period, topics, false)
+    Traffic::new(&tallying.of_this_relay(period), period, topics, false)
 }
 
 /// Groups the failures of the topics and causes in `query`.
 pub async fn causes(admin: &Admin, period: Period, query: &Query) -> Result<Causes, StoreError> {
-    let activity = activity(admin, period, &query.search.topics).await;
+    let activity = traffic(admin, period, &query.search.topics).await.activity;
     let mut found = causes::causes(&*admin.store, &activity, &query.search.topics).await?;
     found.groups.retain(|group| query.causes.is_empty() || query.causes.contains(&group.cause));
     Ok(found)

@@ -27,7 +27,7 @@ pub struct Broker {
     keeper: OnceLock<AbortOnDropHandle<()>>,
     confirmed: AtomicU64,
     failed: AtomicU64,
-    last_error: Mutex<Option<String>>,
+    pub(crate) last_error: Mutex<Option<String>>,
     /// The metrics of every confirmed send, looked up once.
     meters: (Counter, Histogram),
 }

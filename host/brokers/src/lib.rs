@@ -71,6 +71,11 @@ impl Brokers {
         self.0.get(name)
     }
 
+    #[doc(hidden)]
+    pub fn forget_last_errors(&self) {
+        self.0.values().for_each(|broker| *broker.last_error.lock() = None);
+    }
+
     pub fn list(&self) -> Vec<BrokerInfo> {
         self.0.values().map(Broker::info).collect()
     }

@@ -2,6 +2,7 @@
 
 mod admin;
 mod brokers;
+mod compat;
 mod credentials;
 pub mod database_name;
 mod environment;
@@ -18,6 +19,7 @@ mod sandbox;
 mod secret;
 mod server_credentials;
 mod source;
+mod topic_retention;
 mod trust;
 
 use std::collections::BTreeMap;
@@ -28,6 +30,7 @@ use std::time::Duration;
 
 use outboxd_brokers::BrokerOptions;
 use outboxd_core::RetryPolicy;
+use outboxd_core::retention::TopicRetention;
 use outboxd_egress::{Credentials, Proxies, TlsRoots};
 use outboxd_plugin::{Ceiling, Pooling, Secrets, Trust, Watch};
 use outboxd_relay::delivery::RelayOptions;
@@ -37,16 +40,27 @@ use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 /// Database of the outbox if no setting names one.
 pub const DATABASE_DEFAULT: &str = "sqlite:outbox.db";
 
+pub use compat::resolve;
 pub use environment::Environment;
 pub use error::WrongSettings;
 pub use outboxes::{
     Changes, Cluster, DISCOVERY_ROWS_MAX, DISCOVERY_TIMEOUT, Discovery, Listing, MigrateMode, OUTBOX_DEFAULT,
     OutboxConfig, OutboxSource,
 };
-pub use resolve::{Overrides, Purpose, resolve};
+#[doc(hidden)]
+pub use resolve::resolve_settings;
+pub use resolve::{Overrides, Purpose};
 pub use secret::SecretFiles;
 pub use server_credentials::DatabaseCredential;
 pub use source::Source;
+
+/// The whole configuration. [`Config`] is released and cannot grow, so new settings go here.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Settings {
+    pub config: Config,
+    pub topic_retention: TopicRetention,
+}
 
 /// Settings from flags, environment and `outboxd.toml`, with defaults for the others.
 #[derive(Clone, Debug)]

@@ -11,6 +11,11 @@ use outboxd_store::{Notify, Pooler, SqliteSynchronous};
 use super::database_name::without_password;
 use super::{Config, MigrateMode, OutboxConfig, OutboxSource};
 
+#[doc(hidden)]
+pub fn settings(settings: &super::Settings) -> String {
+    configuration(&settings.config) + &super::topic_retention::printed(&settings.topic_retention)
+}
+
 pub fn configuration(config: &Config) -> String {
     let Config { relay, retry, retention, ceiling, roots, trust, .. } = config;
     let has_outboxes = !config.outboxes.is_empty();
@@ -218,7 +223,7 @@ fn broker(name: &str, options: &BrokerOptions) -> Vec<String> {
     lines
 }
 
-fn time(time: Duration) -> String {
+pub(super) fn time(time: Duration) -> String {
     quoted(humantime::format_duration(time))
 }
 
@@ -226,6 +231,6 @@ fn list(items: impl IntoIterator<Item = impl Display>) -> String {
     format!("[{}]", items.into_iter().map(quoted).collect::<Vec<_>>().join(", "))
 }
 
-fn quoted(text: impl Display) -> String {
+pub(super) fn quoted(text: impl Display) -> String {
     toml::Value::String(text.to_string()).to_string()
 }

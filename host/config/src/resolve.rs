@@ -19,8 +19,8 @@ use super::positive::{positive, positive_size};
 use super::secret::{ReadSecret, SecretFiles, secret, secret_at_hand, secret_file, secrets, url_by};
 use super::server_credentials::Defined;
 use super::{
-    Config, DATABASE_DEFAULT, MigrateMode, Source, admin, brokers, credentials, outboxes, plugin_overrides, proxy,
-    sandbox, trust,
+    Config, DATABASE_DEFAULT, MigrateMode, Settings, Source, admin, brokers, credentials, outboxes, plugin_overrides,
+    proxy, sandbox, topic_retention, trust,
 };
 
 /// Settings from flags and `OUTBOXD_*` variables, which win over the file.
@@ -44,12 +44,12 @@ pub enum Purpose {
 }
 
 /// Resolves the configuration. `file` is the text of `outboxd.toml`, with the name that errors show.
-pub fn resolve(
+pub fn resolve_settings(
     file: Option<(&Path, &str)>,
     overrides: Overrides,
     environment: &Environment,
     purpose: Purpose,
-) -> Result<Config, Vec<ConfigError>> {
+) -> Result<Settings, Vec<ConfigError>> {
     let reader = match file {
         Some((path, text)) => Reader::parse(&path.display().to_string(), text)?,
         None => Reader::empty("outboxd"),
@@ -165,8 +165,9 @@ pub fn resolve(
     let (top, selected) = (&config.single_outbox(), overrides.outbox.as_deref());
     let context = outboxes::Context { environment, credentials: &defined, top, is_replaced, selected };
     config.outboxes = outboxes::outboxes(&reader, &context);
+    let topic_retention = topic_retention::read(&reader.section("retention").section("topics"), config.retention);
     reader.finish()?;
-    Ok(config)
+    Ok(Settings { config, topic_retention })
 }
 
 /// Finds the database and its origin. `DATABASE_URL` wins over the file, but not over a flag or its variable.
@@ -278,6 +279,7 @@ fn integer(reader: &Reader, key: &str, range: std::ops::RangeInclusive<usize>) -
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::resolve;
 
     fn errors(text: &str) -> Vec<String> {
         let environment = Environment::from_iter([("KEY".to_owned(), "s3cret-canary".to_owned())]);

@@ -34,7 +34,13 @@ pub fn cause(reason: &str, error: &str, status: Option<u16>, clues: &Clues) -> S
     one_line(cause.trim_end_matches([':', ' ']), CAUSE_CHARS_MAX)
 }
 
-/// Replaces the parts of a word that contain a digit. Compact JSON and Chinese have no spaces, so a word can be a whole error.
+/// Returns the reason in a cause that quotes an error, and so may contain data of a message.
+pub fn reason_of_quoting_cause(cause: &str) -> Option<&str> {
+    cause.split_once(": ").map(|(reason, _)| reason)
+}
+
+/// Replaces the parts of a word that contain a digit or are an email address. Compact JSON and Chinese have no spaces,
+/// so a word can be a whole error.
 fn mask_values(word: &str) -> String {
     /// The scripts before Thai separate their words by spaces.
     const UNSPACED_SCRIPTS_START: char = '\u{e00}';
@@ -43,7 +49,8 @@ fn mask_values(word: &str) -> String {
     let mut masked = String::new();
     for part in word.split_inclusive(|char| !is_in_value(char)) {
         let value = part.trim_end_matches(|char| !is_in_value(char));
-        masked.extend([if has_digit(value) { "#" } else { value }, &part[value.len()..]]);
+        let is_address = value.split_once('@').is_some_and(|(user, host)| !user.is_empty() && host.contains('.'));
+        masked.extend([if is_address || has_digit(value) { "#" } else { value }, &part[value.len()..]]);
     }
     if has_digit(word) && !masked.contains(char::is_alphabetic) { "#".into() } else { masked }
 }
@@ -84,6 +91,7 @@ mod tests {
     fn only_the_values_of_an_error_are_masked() {
         for (error, expected) in [
             (r#"{"order":7,"error":"card_declined"}"#, r#"{"order":#,"error":"card_declined"}"#),
+            ("no account for <ann@a.example>", "no account for <#>"),
             ("订单9没有金额", "订单#没有金额"),
             (r"\u8ba2\u53559 in C:\users", r"订单# in C:\users"),
             ("id=550e8400-e29b-abcd-a716-446655440000;declined", "id=#;declined"),

@@ -104,6 +104,16 @@ pub struct Settlement {
 }
 
 impl Settlement {
+    /// Returns the number of copies if the host only routed the message, without a plugin. It explains having made none in
+    /// the response.
+    #[doc(hidden)]
+    pub fn routed_copies(&self) -> Option<usize> {
+        let is_by_host = self.transition == Transition::Delivered && self.record.digest.is_none();
+        let copies = self.follow_ups.iter().filter(|follow_up| !matches!(follow_up, FollowUp::New(_))).count();
+        let is_explained = self.record.http_status.is_none() && self.record.response_excerpt.is_some();
+        (is_by_host && (copies > 0 || is_explained)).then_some(copies)
+    }
+
     /// Creates a settlement without attempt details and without a pause of the key.
     pub fn of(claim: &Claim, transition: Transition) -> Settlement {
         Settlement {

@@ -33,6 +33,8 @@ pub mod pacing;
 mod policy;
 mod rate;
 mod rest;
+#[doc(hidden)]
+pub mod retention;
 mod routing;
 #[doc(hidden)]
 pub mod shared_limit;
@@ -46,6 +48,8 @@ mod url_credentials;
 
 pub use backoff::{Backoff, Jitter};
 pub use batch::{BATCH_COUNT_MAX, BatchLimits, Bisection};
+#[doc(hidden)]
+pub use cause::reason_of_quoting_cause;
 pub use cause::{CAUSE_ERROR_CHARS, Clues, cause};
 pub use checkpoint::{CHECKPOINT_BYTES_MAX, Checkpoint};
 pub use claim::{Attempt, AttemptRecord, Claim, Held, Lane, LeaseId, LeaseStatus, Settlement};

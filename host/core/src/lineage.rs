@@ -10,7 +10,8 @@
 
 use std::fmt;
 
-use crate::{Message, MessageId};
+use crate::follow_up::DEAD_LETTER_HEADER;
+use crate::{Draft, Message, MessageId};
 
 /// The header of a copy that holds the ID of the original.
 pub const ORIGINAL_HEADER: &str = "outboxd-original";
@@ -150,6 +151,18 @@ impl<'a> Lineage<'a> {
     /// Returns a text that finds all copies in a search.
     pub fn text_of_copies() -> &'static str {
         ORIGINAL_HEADER
+    }
+
+    /// Returns a text that finds all dead-letter events in a search.
+    #[doc(hidden)]
+    pub fn text_of_dead_letter_events() -> &'static str {
+        DEAD_LETTER_HEADER
+    }
+
+    /// Returns the dead letter that an event or its copy is about. A handler's follow-up inherits the header, but is no event.
+    #[doc(hidden)]
+    pub fn dead_letter_of(header: impl Fn(&str) -> Option<&'a str>) -> Option<MessageId> {
+        header(DEAD_LETTER_HEADER).filter(|_| header(Draft::CAUSE_HEADER).is_none())?.parse().ok().map(MessageId)
     }
 
     /// Returns the header that finds the endpoints' copies of the messages with this key.

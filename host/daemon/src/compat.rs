@@ -1,13 +1,14 @@
 //! The released entry points, which require no plugin.
 
 use metrics_exporter_prometheus::PrometheusHandle;
-use outboxd_config::Config;
+use outboxd_config::{Config, Settings};
 use outboxd_relay::delivery::Stopped;
 use outboxd_store::StoreOptions;
 use tokio_util::sync::CancellationToken;
 
-use crate::reload::LoadConfig;
 use crate::{Daemon, RequiredPlugins};
+
+type LoadConfig = Box<dyn Fn() -> anyhow::Result<Config> + Send + Sync>;
 
 impl Daemon {
     /// Starts everything but the delivery loop, and waits for as long as a single `database` is unavailable. Returns
@@ -19,7 +20,9 @@ impl Daemon {
         metrics: PrometheusHandle,
         shutdown: &CancellationToken,
     ) -> anyhow::Result<Option<Daemon>> {
-        Daemon::open(config, options, RequiredPlugins::None, load, metrics, shutdown).await
+        let complete = |config| Settings { config, topic_retention: Default::default() };
+        let load = Box::new(move || load().map(complete));
+        Daemon::open(complete(config), options, RequiredPlugins::None, load, metrics, shutdown).await
     }
 }
 

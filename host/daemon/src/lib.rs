@@ -7,6 +7,7 @@ mod deadlines;
 mod delivery;
 mod discovery;
 mod environment;
+mod erasures;
 mod fleet;
 mod known_plugins;
 mod loading;
@@ -24,7 +25,6 @@ mod tasks;
 use std::convert::identity;
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
 use metrics_exporter_prometheus::PrometheusHandle;
 use outboxd_relay::delivery::{Relay, Stopped};
 use outboxd_relay::metrics::{self, Gauges};
@@ -39,11 +39,11 @@ use self::delivery::Delivery;
 use self::environment::Guard;
 use self::fleet::Supervisor;
 use self::outbox::OpenOutbox;
-use self::reload::{LoadConfig, Reload};
+use self::reload::{LoadSettings, Reload};
 use self::tasks::Tasks;
 use crate::process::systemd;
-use outboxd_config::Config;
 use outboxd_config::database_name::without_password;
+use outboxd_config::{Config, Settings};
 
 pub use compat::{run_all_once, run_once};
 pub use discovery::Watcher;
@@ -74,10 +74,10 @@ impl Daemon {
     /// `None` if `shutdown` comes first. Each SIGHUP calls `load`.
     #[doc(hidden)]
     pub async fn open(
-        config: Config,
+        Settings { config, topic_retention }: Settings,
         options: &StoreOptions,
         required: RequiredPlugins,
-        load: LoadConfig,
+        load: LoadSettings,
         metrics: PrometheusHandle,
         shutdown: &CancellationToken,
     ) -> anyhow::Result<Option<Daemon>> {
@@ -103,7 +103,7 @@ impl Daemon {
         delivery.loading.first_live().await;
 
         let tokens = Tokens::of(&config);
-        let retention = Arc::new(ArcSwap::from_pointee(config.retention));
+        let retention = reload::LiveRetention::new(config.retention, topic_retention);
         let admin = server.as_ref().map(|server| server.sources(&config, &delivery, tokens.clone()));
         let (outboxes, router, sources) = match store {
             Some(store) => {

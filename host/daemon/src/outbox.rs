@@ -9,8 +9,7 @@ use outboxd_base::redact;
 use outboxd_config::Config;
 use outboxd_plugin::{AttachedOutbox, PluginHost};
 use outboxd_relay::delivery::{Dispatcher, Relay};
-use outboxd_relay::maintenance::purge::Retention;
-use outboxd_relay::maintenance::{Cadence, cancellations, purge, release_held, repaired_endpoints};
+use outboxd_relay::maintenance::{Cadence, cancellations, purge, purge_topics, release_held, repaired_endpoints};
 use outboxd_relay::metrics::{self, Gauges, Metered, Recent, Snapshot};
 use outboxd_store::{OutboxAdmin, Store, StoreError};
 use tokio_util::sync::CancellationToken;
@@ -20,6 +19,8 @@ use super::environment::Guard;
 use super::known_plugins::KnownPlugins;
 use super::plugin_store::StoreForPlugins;
 use super::tasks::Tasks;
+use crate::erasures::KeptErrors;
+use crate::reload::LiveRetention;
 
 /// How often a relay that claims nothing reads the stamp.
 const STAMP_EVERY: Duration = Duration::from_secs(5);
@@ -34,6 +35,7 @@ pub struct OpenOutbox {
     /// `None` if the relay has no environment.
     pub known_plugins: Option<KnownPlugins>,
     guard: Guard,
+    errors: KeptErrors,
     _attached: Arc<AttachedOutbox>,
 }
 
@@ -43,7 +45,7 @@ impl OpenOutbox {
         name: Option<&str>,
         store: Store,
         guard: Guard,
-        plugins: &PluginHost,
+        plugins: &Arc<PluginHost>,
         dispatcher: Arc<Dispatcher>,
         config: &Config,
     ) -> Self {
@@ -58,6 +60,7 @@ impl OpenOutbox {
             known.sync().await;
         }
         OpenOutbox {
+            errors: KeptErrors { recent: recent.clone(), plugins: plugins.clone() },
             store,
             recent,
             snapshot: Arc::default(),
@@ -100,7 +103,7 @@ impl OpenOutbox {
     }
 
     /// Starts counting, purging and the other maintenance.
-    pub fn maintain(&self, tasks: &Tasks, retention: Arc<ArcSwap<Retention>>, gauges: Gauges) {
+    pub fn maintain(&self, tasks: &Tasks, retention: LiveRetention, gauges: Gauges) {
         let OpenOutbox { store: Store { admin, outbox, .. }, recent, snapshot, .. } = self;
         let handlers: Arc<dyn Handlers> = self.dispatcher.clone();
         let cadence = self.cadence();
@@ -126,7 +129,11 @@ impl OpenOutbox {
         self.start_changing(tasks, move |store, cadence| {
             repaired_endpoints::resume_until(store, routes.clone(), cadence)
         });
-        self.start_changing(tasks, move |store, cadence| purge::purge_until(store, retention.clone(), cadence));
+        let LiveRetention { global, topics } = retention;
+        self.start_changing(tasks, move |store, cadence| purge::purge_until(store, global.clone(), cadence));
+        self.start_changing(tasks, move |store, cadence| purge_topics::purge_until(store, topics.clone(), cadence.end));
+        let errors = self.errors.clone();
+        self.start_changing(tasks, move |store, cadence| errors.clone().follow_erasures(store, cadence));
         let poll_interval = self.poll_interval;
         self.start_changing(tasks, move |store, cadence| cancellations::complete_until(store, poll_interval, cadence));
         self.start_changing(tasks, cancellations::purge_replace_keys_until);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use outboxd_core::retention::TopicRetention;
 use outboxd_plugin::PluginHost;
 use outboxd_relay::maintenance::purge::Retention;
 use tokio::signal::unix::Signal;
@@ -19,16 +20,29 @@ use super::admin_server::Tokens;
 use super::rotation;
 use crate::process::systemd;
 use outboxd_config::print::configuration;
-use outboxd_config::{Config, OutboxSource};
+use outboxd_config::{Config, OutboxSource, Settings};
 
 /// Reads the configuration again, with the flags that the relay was started with.
-pub type LoadConfig = Box<dyn Fn() -> anyhow::Result<Config> + Send + Sync>;
+pub type LoadSettings = Box<dyn Fn() -> anyhow::Result<Settings> + Send + Sync>;
+
+/// `[retention]` as of the last reload.
+#[derive(Clone)]
+pub struct LiveRetention {
+    pub global: Arc<ArcSwap<Retention>>,
+    pub topics: Arc<ArcSwap<TopicRetention>>,
+}
+
+impl LiveRetention {
+    pub fn new(global: Retention, topics: TopicRetention) -> Self {
+        LiveRetention { global: ArcSwap::from_pointee(global).into(), topics: ArcSwap::from_pointee(topics).into() }
+    }
+}
 
 pub struct Reload {
-    pub load: LoadConfig,
+    pub load: LoadSettings,
     /// Configuration that the relay runs with.
     pub config: Config,
-    pub retention: Arc<ArcSwap<Retention>>,
+    pub retention: LiveRetention,
     pub tokens: Tokens,
     /// The entries of `[outboxes]` that are served, if the relay started with any.
     pub sources: Option<watch::Sender<Vec<OutboxSource>>>,
@@ -69,7 +83,7 @@ impl Reload {
     }
 
     fn reload(&mut self) {
-        let read = match (self.load)() {
+        let Settings { config: read, topic_retention } = match (self.load)() {
             Ok(read) => read,
             Err(error) => {
                 let error = format!("{error:#}").replace('\n', "; ");
@@ -106,7 +120,8 @@ impl Reload {
             self.config.retention.delivered = read.retention.delivered;
         }
         self.config.retention.dead = read.retention.dead;
-        self.retention.store(Arc::new(self.config.retention));
+        self.retention.topics.store(Arc::new(topic_retention));
+        self.retention.global.store(Arc::new(self.config.retention));
         // This comes last, because a new outbox may log in with a new credential.
         if let Some(sources) = &self.sources {
             sources.send_replace(self.config.outboxes.clone());
@@ -189,7 +204,7 @@ mod tests {
 
     use super::*;
     use crate::plugin_options;
-    use outboxd_config::{Environment, Overrides, Purpose, WrongSettings, resolve};
+    use outboxd_config::{Environment, Overrides, Purpose, WrongSettings, resolve_settings};
     use outboxd_plugin::PluginOptions;
 
     /// Prepares a reload, and the folder with its configuration.
@@ -198,15 +213,15 @@ mod tests {
         let file = dir.path().join("outboxd.toml");
         std::fs::write(&file, text).unwrap();
         let overrides = Overrides { plugins: Some(dir.path().join("plugins")), ..Overrides::default() };
-        let load: LoadConfig = Box::new(move || {
+        let load: LoadSettings = Box::new(move || {
             let text = std::fs::read_to_string(&file)?;
-            Ok(resolve(Some((&file, &text)), overrides.clone(), &Environment::of_process(), Purpose::Plugins)
+            Ok(resolve_settings(Some((&file, &text)), overrides.clone(), &Environment::of_process(), Purpose::Plugins)
                 .map_err(WrongSettings)?)
         });
-        let config = load().unwrap();
+        let config = load().unwrap().config;
         let options = PluginOptions { cache_dir: None, ..plugin_options(&config, vec![]) };
         let plugins = PluginHost::start(options).unwrap();
-        let retention = Arc::new(ArcSwap::from_pointee(config.retention));
+        let retention = LiveRetention::new(config.retention, TopicRetention::default());
         let tokens = Tokens::of(&config);
         (Reload { load, config, retention, tokens, sources: None, plugins }, dir)
     }
@@ -216,9 +231,9 @@ mod tests {
         let before = reload.config.clone();
         std::fs::write(dir.path().join("outboxd.toml"), text).unwrap();
         let read = (reload.load)();
-        let restart = read.map(|read| needs_restart(&before, &read)).unwrap_or_default();
+        let restart = read.map(|read| needs_restart(&before, &read.config)).unwrap_or_default();
         reload.reload();
-        (**reload.retention.load(), restart)
+        (**reload.retention.global.load(), restart)
     }
 
     const HOUR: Option<Duration> = Some(Duration::from_secs(3600));

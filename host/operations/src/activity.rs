@@ -30,7 +30,7 @@ impl Curves {
     }
 }
 
-fn add_up(sums: &mut [i64], counts: &[i64]) {
+pub(super) fn add_up(sums: &mut [i64], counts: &[i64]) {
     sums.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
 }
 

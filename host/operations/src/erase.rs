@@ -2,14 +2,15 @@
 //!
 //! A copy has another topic or key than its original, which may be gone already. So each is judged by its own lineage.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_core::endpoint_rules::TENANT_HEADER;
 use outboxd_core::{Lineage, MessageId, Routing, State, TenantSource};
 use outboxd_store::{Extent, OutboxAdmin, Search, Selection, StoreError};
 
 use super::bulk::{BATCH, Broken};
-use super::find::{COUNT_MAX, Scan};
+use super::find::Scan;
+use super::linked::Linked;
 
 /// A filter. A message must match each part that is given.
 #[derive(Clone, Debug, Default)]
@@ -34,7 +35,7 @@ impl Erasure {
         let mut matches = Matches::default();
         for search in self.searches() {
             let mut scan = Scan::new(store, &search.into(), None).await?;
-            while let Some(ids) = scan.next(COUNT_MAX).await? {
+            while let Some(ids) = scan.next(usize::MAX).await? {
                 for ids in ids.chunks(BATCH as usize) {
                     self.add(store, ids, &mut matches).await?;
                 }
@@ -45,14 +46,12 @@ impl Erasure {
     }
 
     async fn add(&self, store: &dyn OutboxAdmin, ids: &[MessageId], matches: &mut Matches) -> Result<(), StoreError> {
-        let facts = store.replays()?.replay_facts(ids).await?;
-        let by_id: HashMap<_, _> = facts.iter().map(|facts| (facts.id.to_string(), facts)).collect();
-        for message in store.listed(ids, Extent::CAUSES).await?.into_iter().map(|listed| listed.summary) {
-            let found = by_id
-                .get(&message.id)
-                .filter(|facts| self.matches(&message.topic, message.key.as_deref(), &facts.headers));
-            let is_finished = matches!(message.state.parse(), Ok(State::Delivered | State::Dead));
-            if is_finished { &mut matches.finished } else { &mut matches.waiting }.extend(found.map(|facts| facts.id));
+        for Linked { id, listed, headers } in Linked::load(store, ids, Extent::CAUSES).await? {
+            let message = listed.summary;
+            if self.matches(&message.topic, message.key.as_deref(), &headers) {
+                let is_finished = matches!(message.state.parse(), Ok(State::Delivered | State::Dead));
+                if is_finished { &mut matches.finished } else { &mut matches.waiting }.insert(id);
+            }
         }
         Ok(())
     }
@@ -86,7 +85,7 @@ impl Erasure {
     }
 
     /// The searches have compared the headers, the state and the time.
-    fn matches(&self, topic: &str, key: Option<&str>, headers: &[(String, String)]) -> bool {
+    pub(super) fn matches(&self, topic: &str, key: Option<&str>, headers: &[(String, String)]) -> bool {
         let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
         let (first_topic, first_key) =
             Lineage::decode(topic, key, header).original().map_or((topic, key), |of| (of.topic, of.key));

@@ -20,7 +20,11 @@ pub const SHORT_ID_DIGITS: usize = 8;
 
 /// Each filter's name, whether it can be repeated, and what it matches.
 pub const FILTERS: [(&str, bool, &str); 11] = [
-    ("text", false, "Text in the payload, key, dedup key, headers or last error, in any case, or a full or short ID."),
+    (
+        "text",
+        false,
+        "Text in the payload, key, dedup key, headers or last error, in any case, or a full or short ID. `payload.order=7` matches a field.",
+    ),
     ("id", false, "An ID, or at least 8 of its first or last digits."),
     ("state", true, "`pending`, `processing`, `held`, `delivered` or `dead`."),
     ("topic", true, "The exact name of a topic."),

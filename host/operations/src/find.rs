@@ -8,6 +8,8 @@ use outboxd_core::{MessageId, State};
 use outboxd_store::{Extent, Listed, OutboxAdmin, Scanned, Search, StoreError};
 use uuid::Uuid;
 
+use super::events::without_copies;
+use super::fields::Field;
 use super::filter::{IdPart, Query, UNDELIVERED};
 use super::format::{counted, number};
 
@@ -59,9 +61,46 @@ pub async fn page(
     after: Option<MessageId>,
     limit: usize,
 ) -> Result<Found, StoreError> {
+    page_of(Rows::Messages, store, query, after, limit).await
+}
+
+/// What a page has one row for.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub enum Rows {
+    Messages,
+    /// A copy gets no row if its original matches too. It still counts as a match.
+    Events,
+}
+
+impl Rows {
+    /// Returns at least the first `enough` of the matches that get a row.
+    async fn among(
+        self,
+        store: &dyn OutboxAdmin,
+        ids: Vec<MessageId>,
+        enough: usize,
+    ) -> Result<Vec<MessageId>, StoreError> {
+        match self {
+            Rows::Events if store.contents().is_ok() => without_copies(store, &ids, enough).await,
+            _ => Ok(ids),
+        }
+    }
+}
+
+#[doc(hidden)]
+pub async fn page_of(
+    rows: Rows,
+    store: &dyn OutboxAdmin,
+    query: &Query,
+    after: Option<MessageId>,
+    limit: usize,
+) -> Result<Found, StoreError> {
     let query = with_id(store, query).await?;
-    let (Scanned { mut ids, stopped_at }, size) = window(store, &query, after, COUNT_MAX + 1).await?;
-    let (count, is_full) = (Count::of(ids.len()), ids.len() > limit);
+    let (Scanned { ids, stopped_at }, size) = window(store, &query, after, COUNT_MAX + 1).await?;
+    let count = Count::of(ids.len());
+    let mut ids = rows.among(store, ids, limit.saturating_add(1)).await?;
+    let is_full = ids.len() > limit;
     ids.truncate(limit);
     let mut found = Found {
         messages: store.listed(&ids, Extent::ROWS).await?,
@@ -81,6 +120,7 @@ pub async fn page(
         let (mut older, _) = window(store, &by_key, stopped_at, limit).await?;
         older.ids.truncate(limit - ids.len());
         found.count.count += older.ids.len() as u64;
+        older.ids = rows.among(store, older.ids, limit).await?;
         found.messages.extend(store.listed(&older.ids, Extent::ROWS).await?);
     }
     if ids.len() < limit
@@ -164,11 +204,21 @@ async fn window(
     let Some((first, last)) = rest else { return Ok((Scanned::default(), size)) };
     let ids = overlap(&query.search.ids, &(Uuid::from_u128(first)..=Uuid::from_u128(last)));
     let search = Search { ids, ..query.search.clone() };
-    if query.causes.is_empty() && !query.redriven {
+    let needs_failures = !query.causes.is_empty() || query.redriven;
+    let (mut scanned, mut listed, size) = if let Some(field) = search.text.as_deref().and_then(Field::parse) {
+        let (scanned, size) = field.scan(store, &search, size).await?;
+        if !needs_failures {
+            return Ok((scanned, size));
+        }
+        let listed = store.listed(&scanned.ids, Extent::CAUSES).await?;
+        (scanned, listed, size)
+    } else if needs_failures {
+        let (scanned, listed) = store.scan_failures(&search, size, COUNT_MAX as u32).await?;
+        let size = if scanned.ids.len() == COUNT_MAX { COUNT_MAX as u32 } else { size };
+        (scanned, listed, size)
+    } else {
         return Ok((store.scan(&search, size, enough.min(size as usize) as u32).await?, size));
-    }
-    let (mut scanned, mut listed) = store.scan_failures(&search, size, COUNT_MAX as u32).await?;
-    let size = if scanned.ids.len() == COUNT_MAX { COUNT_MAX as u32 } else { size };
+    };
     listed.retain(|message| !query.redriven || message.is_redriven());
     listed.retain(|message| query.causes.is_empty() || query.causes.contains(&message.cause()));
     let matches: HashSet<Uuid> = listed.iter().filter_map(|message| message.summary.id.parse().ok()).collect();

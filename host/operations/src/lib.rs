@@ -17,18 +17,30 @@ pub mod dry_run;
 pub mod endpoints;
 pub mod environment;
 pub mod erase;
+#[doc(hidden)]
+pub mod erase_plan;
 mod error;
+#[doc(hidden)]
+pub mod events;
+mod fields;
 pub mod filter;
 pub mod find;
 pub mod format;
+mod linked;
 pub mod merged;
 pub mod orphans;
 pub mod recording;
+#[doc(hidden)]
+pub mod remnants;
+#[doc(hidden)]
+pub mod repair;
 pub mod replay;
 pub mod responses;
 pub mod selected;
 pub mod story;
 #[doc(hidden)]
 pub mod surplus;
+#[doc(hidden)]
+pub mod traffic;
 
 pub use error::OperationError;

@@ -17,12 +17,12 @@ use super::format::{counted, fate};
 /// Most copies or follow-ups that are listed.
 const CHILDREN_MAX: u32 = 100;
 /// Most messages that one search for them examines.
-const WINDOW: u32 = 20_000;
+pub(super) const WINDOW: u32 = 20_000;
 /// How far the time in a child's ID may be from its parent's delivery. Both are written in one transaction, which may
 /// wait for a lock.
-const SPREAD_MS: i64 = 10_000;
+pub(super) const SPREAD_MS: i64 = 10_000;
 /// The same, for an outbox so busy that [`SPREAD_MS`] covers more than the window.
-const SPREAD_MS_BUSY: i64 = 200;
+pub(super) const SPREAD_MS_BUSY: i64 = 200;
 const UNDELIVERED: [State; 4] = [State::Pending, State::Processing, State::Held, State::Dead];
 
 /// One message with its context.
@@ -254,7 +254,7 @@ async fn is_copy(store: &dyn OutboxAdmin, message: &MessageSummary) -> Result<bo
 }
 
 /// The version 7 UUIDs of a time span.
-fn ids_around(at_ms: i64, spread_ms: i64) -> RangeInclusive<Uuid> {
+pub(super) fn ids_around(at_ms: i64, spread_ms: i64) -> RangeInclusive<Uuid> {
     let first_at = |ms: i64| Uuid::from_u128((ms.clamp(0, (1 << 48) - 1) as u128) << 80);
     first_at(at_ms.saturating_sub(spread_ms))..=first_at(at_ms.saturating_add(spread_ms))
 }

@@ -150,6 +150,16 @@ impl PluginHost {
         &self.registry.holds
     }
 
+    /// Forgets the last error of each plugin and broker, which may quote an erased message.
+    #[doc(hidden)]
+    pub fn forget_last_errors(&self) {
+        for plugin in &self.registry.set.load().plugins {
+            plugin.version.stats.forget_last_error();
+            plugin.newest().stats.forget_last_error();
+        }
+        self.registry.sandbox.brokers.forget_last_errors();
+    }
+
     /// Reloads plugins as the folder changes, until `shutdown` is cancelled.
     pub async fn watch(&self, shutdown: CancellationToken) {
         self.loader.watch(self.watch, shutdown).await;

@@ -56,7 +56,7 @@ pub enum Command {
     Migrate(MigrateArgs),
     /// Publish messages manually, for testing and repairs
     Publish(PublishArgs),
-    /// Search, inspect, retry or discard messages, or record one as a test case
+    /// Search, inspect, retry, repair or discard messages, or record one as a test case
     #[command(subcommand, aliases = ["message", "msg"])]
     Messages(super::messages::MessagesCommand),
     /// Search messages (short for "messages list")

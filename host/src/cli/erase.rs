@@ -2,8 +2,8 @@
 
 use anyhow::bail;
 use clap::Args;
-use outboxd_admin::operations::bulk::{Broken, Done};
-use outboxd_admin::operations::erase::{Erasure, erase};
+use outboxd_admin::operations::erase::Erasure;
+use outboxd_admin::operations::erase_plan::ErasePlan;
 use outboxd_admin::operations::format::counted;
 use outboxd_store::{OutboxAdmin, Search, Verdict};
 
@@ -16,9 +16,6 @@ use super::{output, settings, user};
 use crate::config::WrongSettings;
 
 const HEADING: &str = "Filters (a message must match all; its copies match too)";
-
-/// An event can be copied for a subscriber and then for an endpoint while it is being erased.
-const PASSES_MAX: usize = 3;
 
 #[derive(Debug, Args)]
 #[group(id = "erase")]
@@ -38,15 +35,8 @@ pub struct EraseFilters {
 }
 
 impl EraseFilters {
-    /// The names of the filters that are given. The audit log must not keep their values.
-    pub fn names(&self) -> Vec<&'static str> {
-        let counts = [
-            ("topic", self.topic.len()),
-            ("key", self.key.len()),
-            ("header", self.header.len()),
-            ("tenant", self.tenant.iter().count()),
-        ];
-        counts.into_iter().filter_map(|(name, count)| (count > 0).then_some(name)).collect()
+    pub fn is_empty(&self) -> bool {
+        self.topic.is_empty() && self.key.is_empty() && self.header.is_empty() && self.tenant.is_none()
     }
 }
 
@@ -74,51 +64,35 @@ pub async fn run(global: &Global, args: &PurgeArgs, search: Search) -> anyhow::R
         }
         erasure.tenant = Some((tenant.clone(), plugins));
     }
+    let plan = ErasePlan { filter: erasure, includes_waiting: args.include_waiting };
     change::each(global, Effect::destructive_unless(args.dry_run), async |store: &dyn OutboxAdmin| {
-        erase_in(store, &erasure, args).await
+        erase_in(store, &plan, args).await
     })
     .await
 }
 
-async fn erase_in(store: &dyn OutboxAdmin, erasure: &Erasure, args: &PurgeArgs) -> anyhow::Result<()> {
-    let find = async || {
-        let progress = Progress::new("searching");
-        let matches = erasure.find(store, &|count| progress.at(count)).await?;
-        let waiting = matches.waiting.iter().filter(|_| args.include_waiting);
-        Ok::<_, Broken>((Vec::from_iter(matches.finished.iter().chain(waiting).copied()), matches.waiting.len() as u64))
-    };
-    let (mut ids, mut waiting) = find().await?;
-    if waiting > 0 && !args.include_waiting {
+async fn erase_in(store: &dyn OutboxAdmin, plan: &ErasePlan, args: &PurgeArgs) -> anyhow::Result<()> {
+    let progress = Progress::new("searching");
+    let found = plan.select(store, &|count| progress.at(count)).await.map_err(super::replay::error)?;
+    drop(progress);
+    if found.waiting > 0 && !args.include_waiting {
         output::note(&format!(
             "keeping {}; add --include-waiting to delete those too",
-            counted(waiting, "waiting message")
+            counted(found.waiting, "waiting message")
         ));
     }
-    let count = counted(ids.len() as u64, "message");
+    let count = counted(found.count(), "message");
     if args.dry_run {
         output::line(format!("would delete {count}; nothing was changed"));
         return Ok(());
     }
-    if !ids.is_empty() {
+    if found.count() > 0 {
         user::confirm(&format!("Delete {count} permanently?"), args.yes)?;
     }
-    let change = async {
-        let mut changed = 0;
-        for _ in 0..PASSES_MAX {
-            let progress = Progress::new("deleting");
-            let erased = erase(store, &ids, args.include_waiting, &|count| progress.at(changed + count)).await?;
-            drop(progress);
-            changed += erased;
-            if !args.include_waiting || (waiting == 0 && erased == ids.len() as u64) {
-                return Ok(Done { changed, more: false });
-            }
-            (ids, waiting) = find().await?;
-        }
-        Ok(Done { changed, more: !ids.is_empty() })
-    };
-    let done = user::person()
-        .changes(store, "purge", &format!("messages by {}", args.filters.names().join(", ")), change)
-        .await?;
+    let progress = Progress::new("deleting");
+    let (done, warnings) = plan.carry_out(store, &user::person(), found, &|count| progress.at(count)).await?;
+    drop(progress);
+    warnings.iter().for_each(|warning| output::note(warning));
     output::line(format!("{} deleted", counted(done.changed, "message")));
     if done.more {
         bail!("matching messages are still being published; stop that, and run the command again");

@@ -24,7 +24,8 @@ pub struct Filters {
     /// Only messages with this header. Repeat to require several
     #[arg(long, value_name = "NAME=VALUE", help_heading = HEADING)]
     header: Vec<String>,
-    /// Only messages with this text in their payload, key, headers or error, in any case
+    /// Only messages with this text in their payload, key, headers or error, in any case. To match a field, write
+    /// payload.order=7
     #[arg(long, alias = "search", help_heading = HEADING)]
     text: Option<String>,
     /// Only messages whose ID starts or ends with these digits (at least 8)

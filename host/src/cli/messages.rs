@@ -1,18 +1,19 @@
 //! `outboxd messages`: finds messages, shows or records one, retries or discards some.
 
 use clap::{Args, Subcommand};
-use outboxd_admin::operations::across::Named;
 use outboxd_admin::operations::act::Action;
+use outboxd_admin::operations::events::Event;
 use outboxd_admin::operations::filter::{IdPart, Query};
 use outboxd_admin::operations::find::{self, COUNT_MAX, Found};
 use outboxd_base::times::clock;
 use outboxd_core::MessageId;
-use outboxd_store::{Extent, MessageSummary, OutboxAdmin, Store, StoreError};
+use outboxd_store::{Extent, OutboxAdmin, Store, StoreError};
 
 use super::act::{Choice, act};
 use super::filters::Filters;
 use super::options::Global;
 use super::record::{RecordArgs, record};
+use super::repair::{RepairArgs, repair};
 use super::{outbox, output, show_message, topics};
 use crate::config::WrongSettings;
 
@@ -32,6 +33,10 @@ pub enum MessagesCommand {
     },
     /// Save a message and its target's response as a test case for "outboxd plugin test"
     Record(RecordArgs),
+    /// Correct a dead letter's payload and redrive it
+    ///
+    /// The message keeps its ID and its place in its key's order. A receiver that deduplicates by ID may ignore it
+    Repair(RepairArgs),
     /// Discard messages: they become dead letters with the reason "discarded"
     ///
     /// Filters and --all select pending and held messages. Add --state dead to select dead letters instead. An ID can also
@@ -62,6 +67,7 @@ pub async fn messages(global: &Global, command: MessagesCommand) -> anyhow::Resu
         MessagesCommand::List(args) => list(global, args).await,
         MessagesCommand::Show { id, json } => show_message::show(global, &id, json).await,
         MessagesCommand::Record(args) => record(global, args).await,
+        MessagesCommand::Repair(args) => repair(global, args).await,
         MessagesCommand::Discard(choice) => act(global, Action::Discard, choice).await,
         MessagesCommand::RetryNow(choice) => act(global, Action::RetryNow, choice).await,
     }
@@ -73,10 +79,9 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
     let (query, began) = (&query, std::time::Instant::now());
     let found =
         outboxes.search(limit, |store: Store| async move { search(&*store.admin, query, after, limit).await }).await?;
+    let listed = found.messages.iter().chain(&found.older).cloned().collect();
+    let messages = Event::across(&mut outboxes, listed).await?;
     outbox::note_unavailable(&outboxes.unavailable);
-    let listed = found.messages.iter().chain(&found.older);
-    let messages: Vec<Named<&MessageSummary>> =
-        listed.map(|one| Named { outbox: one.outbox.clone(), item: &one.item.summary }).collect();
     if args.json {
         output::json(&messages)?;
     } else if messages.is_empty() {
@@ -86,7 +91,7 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
         }
     } else {
         let head = ["id", "topic", "key", "state", "attempts", "published", "reason", "error"];
-        output::line(output::named_table(&head, &messages, |message| row(message)));
+        output::line(output::named_table(&head, &messages, row));
     }
     if let Some(store) = outbox::alone(&outboxes).filter(|_| found.searched.is_some() || began.elapsed().as_secs() > 0)
         && let Some(advice) = find::index_advice(store, query).await
@@ -125,7 +130,8 @@ async fn search(
     Ok(found)
 }
 
-fn row(message: &MessageSummary) -> Vec<String> {
+fn row(event: &Event) -> Vec<String> {
+    let message = &event.summary;
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
     let ago = output::relative(message.created_at_ms);
     let published = match output::terminal_width() {
@@ -136,10 +142,10 @@ fn row(message: &MessageSummary) -> Vec<String> {
         output::id(&message.id),
         message.topic.clone(),
         text(&message.key),
-        message.state.clone(),
+        event.recipients.as_ref().map_or_else(|| message.state.clone(), ToString::to_string),
         message.attempts.to_string(),
         published,
-        text(&message.reason),
-        text(&message.last_error),
+        text(&event.explained_by().reason),
+        text(&event.explained_by().last_error),
     ]
 }

@@ -27,6 +27,7 @@ mod record;
 #[cfg(test)]
 mod reference;
 mod relay_api;
+mod repair;
 mod replay;
 mod responses;
 mod routed;

@@ -2,12 +2,13 @@
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Seek as _, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow};
+use outboxd_admin::operations::format::counted;
 use outboxd_base::input::{self, without_bom};
 use outboxd_client::standalone::publish_batches;
-use outboxd_client::{NewMessage, PublishError, Published};
+use outboxd_client::{Insertion, NewMessage, PublishError, Published};
 use outboxd_store::{StoreOptions, primary_url};
 
 use super::args::PublishArgs;
@@ -31,6 +32,7 @@ pub async fn publish(global: &Global, args: PublishArgs) -> anyhow::Result<()> {
     let url = primary_url(&options).await?;
     let published = outboxd_client::standalone::publish(&url, &outbox.table, config.payload_max, messages);
     let published = published.await.map_err(without_table).with_context(|| outbox.described())?;
+    note_duplicates(count_duplicates(&published));
     if args.json {
         return output::json(&published);
     }
@@ -38,6 +40,20 @@ pub async fn publish(global: &Global, args: PublishArgs) -> anyhow::Result<()> {
         output::line(message.id);
     }
     Ok(())
+}
+
+fn count_duplicates(published: &[Published]) -> u64 {
+    published.iter().filter(|one| one.insertion == Insertion::Duplicate).count() as u64
+}
+
+fn note_duplicates(count: u64) {
+    if count > 0 {
+        output::note(&format!(
+            "skipped {}: the message with the printed ID already has this topic and dedup key; to correct a dead letter, \
+             use \"outboxd messages repair\"",
+            counted(count, "duplicate")
+        ));
+    }
 }
 
 /// On Citus, messages go through the coordinator, which chooses their shard.
@@ -107,7 +123,9 @@ async fn lines(
         Ok(Some(batch).filter(|batch| !batch.is_empty()))
     };
     let mut is_first = true;
+    let mut duplicates = 0;
     let write_answers = |published: Vec<Published>| {
+        duplicates += count_duplicates(&published);
         for one in published {
             match args.json {
                 true => write!(answers, "{}{}", if is_first { "[" } else { "," }, element(&one)),
@@ -121,6 +139,7 @@ async fn lines(
     let url = primary_url(options).await?;
     let published = publish_batches(&url, &outbox.table, config.payload_max, next, write_answers);
     published.await.map_err(without_table).with_context(|| outbox.described())?;
+    note_duplicates(duplicates);
     if args.json {
         write!(answers, "{}", if is_first { "[]\n" } else { "\n]\n" })?;
     }
@@ -168,8 +187,13 @@ fn broken_file(error: io::Error) -> PublishError {
     ))
 }
 
-fn message(args: &PublishArgs, payload_max: u64) -> anyhow::Result<NewMessage> {
-    let (source, bytes) = match (&args.payload, &args.file) {
+/// Reads `--payload` or `--file`, and also returns how errors name it.
+pub fn read_payload(
+    payload: &Option<String>,
+    file: &Option<PathBuf>,
+    payload_max: u64,
+) -> anyhow::Result<(String, Vec<u8>)> {
+    let (source, bytes) = match (payload, file) {
         (Some(payload), _) => ("--payload".into(), Ok(payload.clone().into_bytes())),
         (None, Some(path)) if path == Path::new("-") => {
             ("standard input".into(), input::stream(io::stdin(), payload_max))
@@ -180,6 +204,11 @@ fn message(args: &PublishArgs, payload_max: u64) -> anyhow::Result<NewMessage> {
         }
     };
     let bytes = bytes.map_err(|error| unread(&source, &error, payload_max))?;
+    Ok((source, bytes))
+}
+
+fn message(args: &PublishArgs, payload_max: u64) -> anyhow::Result<NewMessage> {
+    let (source, bytes) = read_payload(&args.payload, &args.file, payload_max)?;
     if let Some(content_type) = &args.content_type {
         return Ok(NewMessage::binary(&args.topic, bytes, content_type));
     }

@@ -31,7 +31,7 @@ pub async fn purge(global: &Global, args: PurgeArgs) -> anyhow::Result<()> {
             )));
         }
     };
-    if !args.filters.names().is_empty() {
+    if !args.filters.is_empty() {
         let (states, time_ms) =
             (args.state.iter().map(|_| state).collect(), args.older_than.map_or(Search::ALWAYS, before));
         return super::erase::run(global, &args, Search { states, time_ms, ..Search::default() }).await;

@@ -12,7 +12,7 @@ use super::args::RunArgs;
 use super::change::Guard;
 use super::options::Global;
 use super::{outbox, output, settings};
-use crate::config::print::configuration;
+use crate::config::print;
 use crate::config::{Overrides, Purpose};
 use crate::daemon::{Daemon, RequiredPlugins, deliver_all_once, deliver_once, store_options};
 use crate::process::shutdown;
@@ -20,30 +20,31 @@ use crate::process::shutdown;
 pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
     let overrides = Overrides { plugins: args.plugins, admin: args.admin, ..Overrides::default() };
     let flags = global.clone();
-    let load = Box::new(move || settings::load(&flags, overrides.clone(), Purpose::Plugins));
-    let config = load()?;
-    let options = store_options(&config)?;
+    let load = Box::new(move || settings::load_all(&flags, overrides.clone(), Purpose::Plugins));
+    let settings = load()?;
+    let config = &settings.config;
+    let options = store_options(config)?;
     if args.check {
-        output::line(configuration(&config));
+        output::line(print::settings(&settings));
         return Ok(ExitCode::SUCCESS);
     }
     allow_many_files();
     config.environment.as_deref().into_iter().for_each(outboxd_store::name_connections);
     // A relay for one tenant never opens the siblings whose stamp that tenant may inherit.
-    if let Some(tenant) = outbox::only(&config)?.filter(|outbox| outbox.discovered_as.is_some()) {
+    if let Some(tenant) = outbox::only(config)?.filter(|outbox| outbox.discovered_as.is_some()) {
         Guard::new(global)?.check_siblings(&tenant).await?;
     }
     let shutdown = shutdown::on_signal()?;
     let required = if args.require_plugins { RequiredPlugins::All } else { RequiredPlugins::None };
     if args.once {
         return Ok(exit_code(match config.outboxes.is_empty() {
-            true => deliver_once(&config, &options, required, &shutdown).await?,
-            false => deliver_all_once(&config, required, &shutdown).await?,
+            true => deliver_once(config, &options, required, &shutdown).await?,
+            false => deliver_all_once(config, required, &shutdown).await?,
         }));
     }
     // Only the daemon records metrics, because their samples pile up unless it aggregates them.
     let metrics = metrics::install().context("cannot start metrics")?;
-    match Daemon::open(config, &options, required, load, metrics, &shutdown).await? {
+    match Daemon::open(settings, &options, required, load, metrics, &shutdown).await? {
         Some(daemon) => Ok(exit_code(daemon.run(shutdown).await)),
         None => Ok(ExitCode::SUCCESS),
     }

@@ -12,7 +12,7 @@ use tracing::warn;
 
 use super::options::Global;
 use crate::config::database_name::passwords;
-use crate::config::{self, Config, Environment, OutboxSource, Overrides, Purpose, WrongSettings};
+use crate::config::{self, Config, Environment, OutboxSource, Overrides, Purpose, Settings, WrongSettings};
 
 /// Parses a word of the command line. An error counts as a mistake in the settings, so the exit code is 2.
 pub fn parsed<T: FromStr<Err = String>>(text: &str) -> anyhow::Result<T> {
@@ -21,20 +21,26 @@ pub fn parsed<T: FromStr<Err = String>>(text: &str) -> anyhow::Result<T> {
 
 /// Reads the configuration. A file that was named must exist; `outboxd.toml` may be absent.
 pub fn load(global: &Global, overrides: Overrides, purpose: Purpose) -> anyhow::Result<Config> {
-    let (config, path) = read(global, overrides, purpose)?;
+    Ok(load_all(global, overrides, purpose)?.config)
+}
+
+/// Like [`load`], with the settings that only a running relay uses.
+pub fn load_all(global: &Global, overrides: Overrides, purpose: Purpose) -> anyhow::Result<Settings> {
+    let (settings, path) = read(global, overrides, purpose)?;
+    let config = &settings.config;
     if config.ignores_outboxes {
         static WARNED: Once = Once::new();
         WARNED.call_once(|| {
             warn!("[outboxes] in {path:?} is ignored, because {} names a database", config.database_from)
         });
     }
-    Ok(config)
+    Ok(settings)
 }
 
 /// Reads the configuration for a command that runs plugins without sending anything, so that the databases' URLs may be absent too.
 pub fn load_for_plugins(global: &Global) -> anyhow::Result<Config> {
     let global = Global { database: Some(config::DATABASE_DEFAULT.into()), outbox: None, ..global.clone() };
-    let (config, _) = read(&global, Overrides::default(), Purpose::Outbox)?;
+    let (Settings { config, .. }, _) = read(&global, Overrides::default(), Purpose::Outbox)?;
     Ok(Config { secrets: config.secrets.for_checks(), ..config })
 }
 
@@ -55,7 +61,7 @@ fn path(global: &Global) -> PathBuf {
     global.config.clone().unwrap_or_else(|| PathBuf::from("outboxd.toml"))
 }
 
-fn read(global: &Global, mut overrides: Overrides, purpose: Purpose) -> anyhow::Result<(Config, PathBuf)> {
+fn read(global: &Global, mut overrides: Overrides, purpose: Purpose) -> anyhow::Result<(Settings, PathBuf)> {
     overrides.database = global.database.clone();
     overrides.table = global.table.clone();
     overrides.outbox = global.outbox.clone();
@@ -66,9 +72,10 @@ fn read(global: &Global, mut overrides: Overrides, purpose: Purpose) -> anyhow::
         Err(error) => return Err(WrongSettings::one(format!("cannot read {path:?}: {error}"))),
     };
     let file = text.as_deref().map(|text| (path.as_path(), text));
-    let config = config::resolve(file, overrides, &Environment::of_process(), purpose).map_err(WrongSettings)?;
-    redact_secrets_of(&config);
-    Ok((config, path))
+    let settings =
+        config::resolve_settings(file, overrides, &Environment::of_process(), purpose).map_err(WrongSettings)?;
+    redact_secrets_of(&settings.config);
+    Ok((settings, path))
 }
 
 /// Keeps every secret of the configuration out of logs, errors and the history of messages.

@@ -73,6 +73,8 @@ pub(crate) struct Entry {
     pub(crate) carryover: Carryover,
     #[serde(skip_serializing_if = "Option::is_none")]
     log: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    copies: Option<usize>,
 }
 
 impl Change {
@@ -125,6 +127,7 @@ impl Change {
                 request: clues.request,
                 unanswered: clues.unanswered,
                 trace_id: clues.trace_id,
+                copies: settlement.routed_copies(),
                 wait,
                 carryover,
                 log: note.and_then(|note| note.log.as_deref()).map(|log| short(log, HISTORY_LOG_BYTES_MAX)),

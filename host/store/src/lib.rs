@@ -51,6 +51,8 @@ mod turns;
 mod wake;
 mod way;
 
+#[doc(hidden)]
+pub use admin::contents::{EntryDetails, FinishedMessage, OutboxContents, Remnant};
 pub use admin::kept::Kept;
 pub use admin::records::Scanned as Sifted;
 pub use admin::records::{AttemptLog, Extent, Intervention, Listed, MessageStatus, OutboxRecords, Scanned, Search};

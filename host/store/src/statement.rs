@@ -106,6 +106,8 @@ macro_rules! with_common_names {
             list show kept has_key_index stats waits keys key_wait key_backlog untried spaced ordered_topics applied ping
             stamps stamp unstamp erase redrive retry_now take_back pause resume skip_key pause_key resume_key
             listed statuses checkpoint history keep interventions tallies replay_facts oldest_delivery insert_copies
+            payloads copies set_payload finished_page purge_ids
+            counted_causes erase_cause erase_filter erase_endpoint_errors erase_keys erase_replacements
             cancellations cancelled descendants spared cancel_remove cancel_free_keys cancel_expire cancel_record cancel_forget purge_replacements
             schedules register_schedule record_tick publish_tick
             endpoint_of_tenants endpoint_targets endpoint_show endpoint_list endpoint_deliveries endpoint_health endpoint_counts endpoint_repaired

@@ -10,7 +10,7 @@ use axum::middleware::{from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
-use outboxd_store::{Extent, Listed, MessageSummary, StoreError};
+use outboxd_store::{Extent, StoreError};
 use serde::Serialize;
 use serde_json::json;
 
@@ -21,8 +21,9 @@ use crate::Admin;
 use crate::error::Problem;
 use crate::fleet::{FleetAdmin, Selection};
 use crate::operations::across::{Across, Named};
-use crate::operations::activity::Activity;
+use crate::operations::events::Event;
 use crate::operations::find::{self, Found};
+use crate::operations::traffic::Traffic;
 use crate::query::{Fields, KeysQuery, parse_id};
 use crate::{schedules, topics};
 
@@ -112,10 +113,6 @@ async fn list_schedules(Extension(selection): Selected) -> Result<Response, Prob
     Ok(partial(&across, found))
 }
 
-fn summaries(listed: Vec<Named<Listed>>) -> Vec<Named<MessageSummary>> {
-    listed.into_iter().map(|Named { outbox, item }| Named { outbox, item: item.summary }).collect()
-}
-
 async fn list_messages(
     Extension(selection): Selected,
     fields: Given<Fields>,
@@ -128,7 +125,8 @@ async fn list_messages(
         Ok::<_, StoreError>(Found { messages: admin.store.listed(&ids, Extent::ROWS).await?, ..Found::default() })
     };
     let found = across.search(limit, page).await?;
-    Ok(partial(&across, summaries(found.messages)))
+    let events = Event::across(&mut across, found.messages).await?;
+    Ok(partial(&across, events))
 }
 
 async fn search_messages(
@@ -141,10 +139,13 @@ async fn search_messages(
     let found = across
         .search(limit, |admin: Admin| async move { find::page(&*admin.store, query, after, limit).await })
         .await?;
-    let (delivered, undelivered): (Vec<_>, Vec<_>) =
-        summaries(found.older).into_iter().partition(|message| message.item.state == "delivered");
+    let (delivered, undelivered): (Vec<_>, Vec<_>) = Event::across(&mut across, found.older)
+        .await?
+        .into_iter()
+        .partition(|message| message.item.summary.state == "delivered");
+    let messages = Event::across(&mut across, found.messages).await?;
     let body = json!({
-        "messages": summaries(found.messages),
+        "messages": messages,
         "count": found.count.count,
         "more": found.count.more,
         "next": found.next.map(|id| id.to_string()),
@@ -168,8 +169,8 @@ async fn get_message(
 async fn get_activity(Extension(selection): Selected, fields: Given<Fields>) -> Result<Response, Problem> {
     let (Query(fields), mut across) = (fields?, selection.across());
     let (period, names) = (fields.period()?, &fields.all("topic"));
-    let mut sum = Activity::empty(period);
-    let activity = |admin: Admin| async move { Ok::<_, StoreError>(topics::activity(&admin, period, names).await) };
+    let mut sum = Traffic::empty(period);
+    let activity = |admin: Admin| async move { Ok::<_, StoreError>(topics::traffic(&admin, period, names).await) };
     across.each(activity, |_, activity| sum.add(activity)).await?;
     Ok(partial(&across, sum))
 }

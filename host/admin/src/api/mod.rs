@@ -5,8 +5,10 @@
 
 mod document;
 mod endpoints;
+mod erase;
 pub mod fleet;
 mod read;
+mod repair;
 mod replay;
 mod responses;
 mod write;
@@ -51,6 +53,8 @@ fn api() -> OpenApiRouter<Admin> {
         routes!(write::act_on_topic),
         routes!(write::act_on_key),
         routes!(replay::replay_messages),
+        routes!(repair::repair_message),
+        routes!(erase::erase_messages),
         routes!(endpoints::list_endpoints),
         routes!(endpoints::add_endpoint),
         routes!(endpoints::get_endpoint),

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use outboxd_plugin::PluginInfo;
-use outboxd_store::{Extent, Intervention, KeySummary, Listed, MessageFilter, MessageSummary, Search};
+use outboxd_store::{Extent, Intervention, KeySummary, Listed, MessageFilter, Search};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -12,9 +12,10 @@ use super::document::Filters;
 use super::responses::{Broker, FailedAttempt};
 use crate::error::Problem;
 use crate::fleet::OutboxStatus;
-use crate::operations::activity::Activity;
 use crate::operations::causes::Causes;
+use crate::operations::events::Event;
 use crate::operations::story::Story;
+use crate::operations::traffic::Traffic;
 use crate::operations::{filter, find};
 use crate::query::{Fields, KeysQuery, parse_id};
 use crate::schedules::{self, ScheduleStatus};
@@ -105,20 +106,22 @@ pub async fn list_failures(State(admin): State<Admin>) -> Json<Vec<FailedAttempt
     path = "/messages",
     tag = "messages",
     params(Filters, Limit, ("after" = Option<String>, Query, description = "The last ID of the previous page.")),
-    responses((status = OK, description = "The messages without their payloads, newest first.", body = Vec<MessageSummary>)),
+    responses((status = OK, description = "The messages without their payloads, newest first.", body = Vec<Event>)),
 )]
 pub async fn list_messages(
     State(admin): State<Admin>,
     fields: Result<Query<Fields>, QueryRejection>,
     limit: Result<Query<Limit>, QueryRejection>,
-) -> Result<Json<Vec<MessageSummary>>, Problem> {
+) -> Result<Json<Vec<Event>>, Problem> {
     let (Query(fields), limit) = (fields?, limit?.get());
     let (query, after) = (fields.query()?, fields.after()?);
     if let Some(filter) = as_list_filter(&query) {
-        return Ok(Json(admin.store.list(&filter, after, limit).await?));
+        let page = admin.store.list(&filter, after, limit).await?.into_iter();
+        let listed = page.map(|summary| Listed { summary, last: None, payload_start: String::new() }).collect();
+        return Ok(Json(Event::all(&*admin.store, listed).await?));
     }
     let ids = find::all(&*admin.store, &query, after, limit as usize).await?;
-    Ok(Json(summaries(admin.store.listed(&ids, Extent::ROWS).await?)))
+    Ok(Json(Event::all(&*admin.store, admin.store.listed(&ids, Extent::ROWS).await?).await?))
 }
 
 /// The same filter for the store's plain listing, which reads one page instead of a whole window.
@@ -128,15 +131,11 @@ fn as_list_filter(query: &filter::Query) -> Option<MessageFilter> {
     (*query == plain.into()).then_some(MessageFilter { state, topic, reason: None })
 }
 
-fn summaries(listed: Vec<Listed>) -> Vec<MessageSummary> {
-    listed.into_iter().map(|message| message.summary).collect()
-}
-
 /// One page of a search.
 #[derive(Serialize, ToSchema)]
 pub struct SearchResult {
     /// The matches, newest first.
-    messages: Vec<MessageSummary>,
+    messages: Vec<Event>,
     /// The matches among the searched messages from this page on, up to 10,000.
     count: u64,
     /// More than 10,000 messages match.
@@ -146,10 +145,10 @@ pub struct SearchResult {
     /// The number of messages that were searched, if older ones were not.
     searched: Option<u32>,
     /// A preview of the undelivered matches among those older messages.
-    older_undelivered: Vec<MessageSummary>,
+    older_undelivered: Vec<Event>,
     /// Present if the request covers several outboxes: a preview of delivered matches beyond `next`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    older_delivered: Option<Vec<MessageSummary>>,
+    older_delivered: Option<Vec<Event>>,
 }
 
 /// Search messages
@@ -170,12 +169,12 @@ pub async fn search_messages(
     let (Query(fields), limit) = (fields?, limit?.get().max(1));
     let found = find::page(&*admin.store, &fields.query()?, fields.after()?, limit as usize).await?;
     Ok(Json(SearchResult {
-        messages: summaries(found.messages),
+        messages: Event::all(&*admin.store, found.messages).await?,
         count: found.count.count,
         more: found.count.more,
         next: found.next.map(|id| id.to_string()),
         searched: found.searched,
-        older_undelivered: summaries(found.older_undelivered),
+        older_undelivered: Event::all(&*admin.store, found.older_undelivered).await?,
         older_delivered: None,
     }))
 }
@@ -206,14 +205,14 @@ pub async fn get_message(
         ("topic" = Option<Vec<String>>, Query, description = "The exact name of a topic."),
         ("period" = Option<String>, Query, description = "`hour` (the default) or `day`."),
     ),
-    responses((status = OK, description = "A number for each time slot.", body = Activity)),
+    responses((status = OK, description = "A number for each time slot.", body = Traffic)),
 )]
 pub async fn get_activity(
     State(admin): State<Admin>,
     fields: Result<Query<Fields>, QueryRejection>,
-) -> Result<Json<Activity>, Problem> {
+) -> Result<Json<Traffic>, Problem> {
     let Query(fields) = fields?;
-    Ok(Json(topics::activity(&admin, fields.period()?, &fields.all("topic")).await))
+    Ok(Json(topics::traffic(&admin, fields.period()?, &fields.all("topic")).await))
 }
 
 /// Group failures by cause

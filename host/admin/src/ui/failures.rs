@@ -18,7 +18,7 @@ use crate::operations::copies;
 use crate::operations::filter::Terms;
 use crate::operations::format::{counted, number, sentence};
 use crate::query::Fields;
-use crate::topics::activity;
+use crate::topics::traffic;
 
 /// Most groups on the page.
 const GROUPS_MAX: usize = 100;
@@ -29,7 +29,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     let (period, query) = (fields.period()?, fields.query()?);
     let topics = &query.search.topics;
     let at = moment_of(&fields)?;
-    let activity = activity(&admin, period, topics).await;
+    let activity = traffic(&admin, period, topics).await.activity;
     let Causes { mut groups, more } = causes(&*admin.store, &activity, topics).await?;
     groups.retain(|group| query.causes.is_empty() || query.causes.contains(&group.cause));
     keep_at(&mut groups, &activity, at);

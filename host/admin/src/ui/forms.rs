@@ -71,7 +71,7 @@ pub async fn act(
         Some((name.to_owned(), FilterValue::One(value.into())))
     });
     let request = ActionRequest {
-        ids: fields.all("id"),
+        ids: fields.all("id").iter().flat_map(|ids| ids.split(' ')).map(Into::into).collect(),
         all: one("all").is_some(),
         filters: filters.collect(),
         rate: one("rate").filter(|rate| rate != RATE_DEFAULT),

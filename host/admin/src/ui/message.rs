@@ -77,7 +77,11 @@ fn actions(summary: &MessageSummary) -> Markup {
             (hidden("back", &format!("/messages/{}", summary.id)))
             a.button href=(url(link("/try", &[("id", Some(&summary.id)), ("state", Some(&summary.state))]))) { "Try a plugin…" }
             @match summary.state.as_str() {
-                "dead" => button.primary formaction=(url("/do/messages/redrive")) { "Redrive" },
+                "dead" => {
+                    a.button href=(url(link("/confirm/repair", &[("id", Some(&summary.id))]))) { "Repair…" }
+                    button.primary formaction=(url("/do/messages/redrive")) { "Redrive" }
+                    @if summary.reason.as_deref() != Some("discarded") { button.harsh formaction=(url("/do/messages/discard")) { "Discard" } }
+                },
                 "delivered" => a.button href=(url(super::replay::of_message(&summary.id))) { "Replay…" },
                 state => {
                     @if state == "pending" { button.primary formaction=(url("/do/messages/retry-now")) { "Retry now" } }

@@ -4,17 +4,17 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use maud::{Markup, html};
 use outboxd_core::{MessageId, Reason, State as MessageState};
-use outboxd_store::Listed;
 
 use super::context::{csrf_field, outbox_field, relative, url};
 use super::frame::{Page, Shown};
 use super::layout::{hidden, link, link_with, moment, state, text};
-use super::notice;
+use super::{notice, related};
 use crate::Admin;
 use crate::error::Problem;
 use crate::operations::act::Action;
+use crate::operations::events::Event;
 use crate::operations::filter::{self, Terms};
-use crate::operations::find;
+use crate::operations::find::{self, Rows};
 use crate::operations::format::{fate, sentence, short_id};
 use crate::query::Fields;
 
@@ -61,16 +61,19 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     let search = Searched::of(&fields)?;
     let discarded = search.discarded();
     let Searched { title, terms, query, after, .. } = search;
-    let found = find::page(&*admin.store, &query, after, PAGE).await?;
+    let found = find::page_of(Rows::Events, &*admin.store, &query, after, PAGE).await?;
     let advice = if found.searched.is_some() { find::index_advice(&*admin.store, &query).await } else { None };
     let page = |after: Option<&str>| link_with("/messages", &terms, &[("after", after)]);
     let applies = |action: Action| action.states().iter().any(|state| query.search.takes(*state));
     let is_empty = found.messages.is_empty() && found.older_undelivered.is_empty();
+    let events = Event::all(&*admin.store, found.messages).await?;
+    let older = Event::all(&*admin.store, found.older_undelivered).await?;
     let body = html! {
         h1 { (title) }
         (filter(&terms, admin.snapshot.load().topics.iter().map(|stats| &stats.topic)))
         div.head {
             h2 { (sentence(&found.count.with(if after.is_some() { "older message" } else { "message" }))) }
+            @if events.iter().any(|event| event.recipients.is_some()) { span.hint { "including copies, which share the row of their event" } }
             @if !is_empty {
                 div.actions role="group" aria-label="Actions on all matches" {
                     @if applies(Action::Redrive) { a.button href=(url(link_with("/try", &terms, &[]))) { "Try a plugin…" } }
@@ -101,10 +104,10 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
                         button.harsh[action == Action::Discard] formaction=(url(format!("/do/messages/{}", action.as_str()))) { (word) }
                     }
                 }
-                ul.rows { @for message in &found.messages { (row(message, None)) } }
-                @if !found.older_undelivered.is_empty() {
+                ul.rows { @for message in &events { (row(message, None)) } }
+                @if !older.is_empty() {
                     h3.bar { "Older matches that were not delivered" }
-                    ul.rows { @for message in &found.older_undelivered { (row(message, None)) } }
+                    ul.rows { @for message in &older { (row(message, None)) } }
                 }
             }
         }
@@ -150,7 +153,7 @@ pub fn filter<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) -> Ma
     html! {
         form.filter.panel action=(relative("/messages")) aria-label="Filter" {
             (outbox_field())
-            (input("text", "in payload, key, headers or error"))
+            (input("text", "any text, or payload.order=7"))
             (select("state", MessageState::ALL.map(MessageState::as_str).into()))
             (input("topic", ""))
             @if !terms.values("cause").is_empty() { (input("cause", "")) }
@@ -169,18 +172,23 @@ pub fn filter<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) -> Ma
 }
 
 /// In a list of several outboxes, a row names its `outbox` and can't be selected.
-pub fn row(Listed { summary: message, payload_start, .. }: &Listed, outbox: Option<&str>) -> Markup {
+pub fn row(event: &Event, outbox: Option<&str>) -> Markup {
+    let Event { summary: message, recipients, payload_start } = event;
+    let failed = event.explained_by();
+    // No action applies to a message that was routed, so its row selects the recipients.
+    let copies = recipients.iter().flat_map(|recipients| &recipients.copies).filter(|copy| copy.state != "delivered");
+    let ids = Vec::from_iter([message].into_iter().chain(copies).map(|one| one.id.as_str())).join(" ");
     html! {
         li {
-            @if outbox.is_none() { input type="checkbox" name="id" value=(message.id) aria-label={ "Select " (short_id(&message.id)) }; }
+            @if outbox.is_none() { input type="checkbox" name="id" value=(ids) aria-label={ "Select " (short_id(&message.id)) }; }
             div {
                 @if let Some(name) = outbox { span.tag { (text(name, 200)) } " " }
                 a.title href=(url(link(&format!("/messages/{}", message.id), &[("outbox", outbox)]))) { (text(&message.topic, 200)) " " code { (short_id(&message.id)) } }
-                " " (state(&message.state)) " "
-                span.hint { (fate(message)) @if let Some(key) = &message.key { " · key " (text(key, 100)) } }
+                " " (recipients.as_ref().map_or_else(|| state(&message.state), related::progress)) " "
+                span.hint { @if recipients.is_some() { "fanned out" } @else { (fate(message)) } @if let Some(key) = &message.key { " · key " (text(key, 100)) } }
                 p.clip { code.hint { (text(payload_start, 200)) } }
-                @if let Some(error) = &message.last_error {
-                    p.error.clip { (text(message.reason.as_deref().unwrap_or("error"), 100)) ": " (text(error, 300)) }
+                @if let Some(error) = &failed.last_error {
+                    p.error.clip { (text(failed.reason.as_deref().unwrap_or("error"), 100)) ": " (text(error, 300)) }
                 }
             }
             div.side { (moment(message.delivered_at_ms.or(message.dead_at_ms).unwrap_or(message.created_at_ms))) }

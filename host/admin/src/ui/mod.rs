@@ -24,6 +24,7 @@ mod orphans;
 mod overview;
 mod plugins;
 mod related;
+mod repair;
 mod replay;
 mod schedules;
 mod status;
@@ -50,6 +51,8 @@ pub fn router(relay: RelayInfo) -> Router<Admin> {
         .route("/do/messages/{action}", post(forms::act))
         .route("/confirm/replay", get(replay::show))
         .route("/do/replay", post(replay::run))
+        .route("/confirm/repair", get(repair::show))
+        .route("/do/repair", post(repair::run))
         .route("/endpoints", get(endpoints::show))
         .route("/endpoints/{id}", get(endpoint::show))
         .route("/do/endpoints/add", post(endpoint_forms::add))

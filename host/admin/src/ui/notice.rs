@@ -35,6 +35,7 @@ enum DoneAction {
     Skip,
     ResumeKey,
     Replay,
+    Repair,
     // The actions on an endpoint.
     Update,
     Disable,
@@ -75,6 +76,7 @@ impl Notice {
             (DoneAction::RetryNow, count) => format!("Due now: {count}."),
             (DoneAction::Discard, count) => format!("Discarded: {count}."),
             (DoneAction::Replay, count) => format!("Replayed: {count}. They will be sent at the rate that you chose."),
+            (DoneAction::Repair, _) => "The payload is corrected, and the message will be retried.".to_owned(),
             (DoneAction::Update, _) => "The endpoint is updated.".to_owned(),
             (DoneAction::Disable, _) => "The endpoint is disabled. Its deliveries become dead letters.".to_owned(),
             (DoneAction::Enable, _) => "The endpoint is enabled.".to_owned(),

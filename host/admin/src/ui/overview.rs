@@ -15,7 +15,7 @@ use crate::Admin;
 use crate::operations::activity::Activity;
 use crate::operations::causes::group;
 use crate::query::Fields;
-use crate::topics::{activity, by_need};
+use crate::topics::{by_need, traffic};
 
 /// Most causes on this page.
 const CAUSES_MAX: usize = 3;
@@ -23,13 +23,14 @@ const CAUSES_MAX: usize = 3;
 pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> Shown {
     let Query(fields) = fields?;
     let (period, sort) = (fields.period()?, fields.one("sort"));
-    let hour = activity(&admin, Period::Hour, &[]).await;
-    let shown = if period == Period::Hour { hour.clone() } else { activity(&admin, period, &[]).await };
+    let hour = traffic(&admin, Period::Hour, &[]).await;
+    let traffic = if period == Period::Hour { hour.clone() } else { traffic(&admin, period, &[]).await };
+    let shown = traffic.without_routing();
     let (topics, loaded, brokers) = (by_need(&admin, &shown), (admin.plugins)(), admin.brokers.list());
     let scheduled = crate::schedules::list(&admin).await;
     let orphans = orphans::list(&admin, &loaded).await;
     let body = html! {
-        div #live-verdict data-live { (verdict(&admin.snapshot.load(), admin.recent.why_stopped(), &topics, &loaded, &brokers, &hour)) }
+        div #live-verdict data-live { (verdict(&admin.snapshot.load(), admin.recent.why_stopped(), &topics, &loaded, &brokers, &hour.activity)) }
         section #live-activity data-live aria-labelledby="activity" {
             div.head {
                 h2 #activity { "Activity" }
@@ -44,7 +45,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         section aria-labelledby="topics" {
             div.head { h2 #topics { "Topics" } span.hint { "Deliveries, failed attempts and charts cover the last " (period.as_str()) "." } }
             div #live-topics .panel data-live {
-                @if topics.is_empty() { p.empty { "No messages yet." } } @else { (topic_table::table(topics, &shown, period, sort)) }
+                @if topics.is_empty() { p.empty { "No messages yet." } } @else { (topic_table::table(topics, &traffic, period, sort)) }
             }
         }
         (schedules::section(&scheduled))

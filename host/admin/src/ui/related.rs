@@ -5,6 +5,7 @@ use outboxd_store::MessageSummary;
 
 use super::context::url;
 use super::layout::{state, text};
+use crate::operations::events::Recipients;
 use crate::operations::format::{fate, short_id};
 use crate::operations::story::{Children, Story};
 
@@ -46,4 +47,10 @@ fn row(message: &MessageSummary) -> Markup {
             @if let Some(error) = &message.last_error { p.error.clip { (text(error, 300)) } }
         } }
     }
+}
+
+/// Shows how far an event has come with its recipients.
+pub fn progress(recipients: &Recipients) -> Markup {
+    let is_done = recipients.delivered > 0 && recipients.delivered == recipients.total();
+    html! { span.tag.good[is_done].bad[recipients.dead > 0].warn[recipients.dead == 0 && recipients.failing > 0] { (recipients) } }
 }

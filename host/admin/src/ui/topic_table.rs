@@ -11,6 +11,7 @@ use super::context::{csrf_field, url};
 use super::layout::{hidden, link, text};
 use crate::operations::activity::Activity;
 use crate::operations::format::{counted, number};
+use crate::operations::traffic::Traffic;
 use crate::topics::Topic;
 
 /// The columns, each with its value of `sort`.
@@ -37,7 +38,9 @@ fn measure<'a>(column: &str, topic: &Topic, activity: &'a Activity) -> (u64, &'a
 }
 
 /// Shows `topics` in their order, unless `sort` names a column. A second click on a column ends its sorting.
-pub fn table(mut topics: Vec<Topic>, activity: &Activity, period: Period, sort: Option<&str>) -> Markup {
+pub fn table(mut topics: Vec<Topic>, traffic: &Traffic, period: Period, sort: Option<&str>) -> Markup {
+    let activity = &traffic.without_routing();
+    let routed = |topic: &Topic| traffic.routed.get(&topic.stats.topic).map_or(0, |curve| curve.iter().sum());
     match sort {
         Some("topic") => topics.sort_by(|a, b| a.stats.topic.cmp(&b.stats.topic)),
         Some(column) => topics.sort_by_key(|topic| Reverse(measure(column, topic, activity).0)),
@@ -55,12 +58,12 @@ pub fn table(mut topics: Vec<Topic>, activity: &Activity, period: Period, sort: 
                 }
                 th scope="col" { span.unseen { "Actions" } }
             } }
-            tbody { @for topic in &topics { (row(topic, activity, period, &page(sort))) } }
+            tbody { @for topic in &topics { (row(topic, activity, routed(topic), period, &page(sort))) } }
         }
     }
 }
 
-fn row(topic: &Topic, activity: &Activity, period: Period, back: &str) -> Markup {
+fn row(topic: &Topic, activity: &Activity, routed: i64, period: Period, back: &str) -> Markup {
     let stats = &topic.stats;
     let page = |path: &str, name: &str, value: &str| link(path, &[("topic", Some(&stats.topic)), (name, Some(value))]);
     let cells = [
@@ -76,6 +79,7 @@ fn row(topic: &Topic, activity: &Activity, period: Period, back: &str) -> Markup
                 a.title href=(url(link("/messages", &[("topic", Some(&stats.topic))]))) { (text(&stats.topic, 200)) }
                 @if stats.paused { p.problem { "Paused: messages wait until you resume the topic." } }
                 @if topic.parked { p.problem { "Parked: its plugin keeps failing. New messages are still tried, and failed ones wait without using attempts." } }
+                @if routed > 0 { p.hint { (number(routed)) " routed to subscribers or endpoints" } }
                 @if topic.is_estimate { p.hint { "Counts above 100,000 are estimates." } }
                 @if topic.unrouted && stats.live() > 0 { p.problem { "Unrouted: no plugin of this relay handles this topic." } }
                 @for (count, state) in [(stats.blocked_keys, "blocked"), (stats.resting_keys, "paused")] {

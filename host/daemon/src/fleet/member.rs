@@ -4,12 +4,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use outboxd_admin::{Admin, Outbox, Outboxes};
 use outboxd_base::redact;
 use outboxd_base::schedule::Schedule;
 use outboxd_relay::delivery::Stopped;
-use outboxd_relay::maintenance::purge::Retention;
 use outboxd_relay::metrics::{Figures, Gauges, Snapshot};
 use outboxd_relay::scheduler::Scheduler;
 use outboxd_store::{StoreError, TopicStats};
@@ -22,6 +20,7 @@ use tracing::{Instrument as _, info, warn};
 use super::shared::Shared;
 use crate::admin_server::AdminSources;
 use crate::outbox::OpenOutbox;
+use crate::reload::LiveRetention;
 use crate::tasks::Tasks;
 use outboxd_config::OutboxConfig;
 use outboxd_config::database_name::{whole_name, without_password};
@@ -39,7 +38,7 @@ const SPREAD: Duration = Duration::from_millis(10);
 /// What each running outbox needs, and where it reports its state.
 pub struct Members {
     pub shared: Arc<Shared>,
-    pub retention: Arc<ArcSwap<Retention>>,
+    pub retention: LiveRetention,
     pub schedules: watch::Receiver<Vec<Schedule>>,
     pub admin: Option<AdminSources>,
     pub outboxes: Outboxes,

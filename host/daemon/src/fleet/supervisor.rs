@@ -5,12 +5,10 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use futures::FutureExt as _;
 use outboxd_admin::Outboxes;
 use outboxd_base::schedule::Schedule;
 use outboxd_relay::delivery::Stopped;
-use outboxd_relay::maintenance::purge::Retention;
 use outboxd_relay::scheduler::{self, StoppedSchedules};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -24,6 +22,7 @@ use super::member::Members;
 use super::shared::{Shared, log_unpublished, span, unpublished, worse};
 use crate::admin_server::AdminSources;
 use crate::delivery::Delivery;
+use crate::reload::LiveRetention;
 use crate::tasks::Tasks;
 use outboxd_config::{Config, OutboxConfig, OutboxSource};
 
@@ -45,7 +44,7 @@ impl Supervisor {
         config: &Config,
         delivery: &Delivery,
         admin: Option<AdminSources>,
-        retention: Arc<ArcSwap<Retention>>,
+        retention: LiveRetention,
         tasks: &Tasks,
         shutdown: CancellationToken,
     ) -> Arc<Self> {

@@ -78,7 +78,7 @@ pub(crate) struct Sandbox {
     pub(crate) payload_bytes_max: u64,
     pub(crate) secrets: Secrets,
     pub(crate) credentials: Credentials,
-    brokers: Brokers,
+    pub(crate) brokers: Brokers,
     refused_addresses: Vec<SocketAddr>,
     database_addresses: SeenAddresses,
     resolver: Arc<dyn Resolve>,

@@ -98,7 +98,7 @@ pub(crate) struct Registry {
     pub(crate) outboxes: Arc<Outboxes>,
     cache: Arc<Cache>,
     dir: PathBuf,
-    sandbox: Arc<Sandbox>,
+    pub(crate) sandbox: Arc<Sandbox>,
     default_concurrency: usize,
     /// Copying has no attempt limit. A message may have used many attempts under a former owner, and copying fails only
     /// while the database rejects the copies.

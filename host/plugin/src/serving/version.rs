@@ -159,6 +159,10 @@ impl Stats {
         *self.last_error.lock() = Some(error.to_string());
     }
 
+    pub(crate) fn forget_last_error(&self) {
+        *self.last_error.lock() = None;
+    }
+
     pub(crate) fn last_error(&self) -> Option<String> {
         self.last_error.lock().clone()
     }

@@ -27,11 +27,11 @@ impl Default for Retention {
 }
 
 /// The most rows in one statement.
-const BATCH: u32 = 1000;
+pub(super) const BATCH: u32 = 1000;
 /// The interval between purges.
-const EVERY: Duration = Duration::from_secs(60);
+pub(super) const EVERY: Duration = Duration::from_secs(60);
 /// The delay between batches, which keeps a purge from starving claims and settles.
-const PAUSE: Duration = Duration::from_millis(50);
+pub(super) const PAUSE: Duration = Duration::from_millis(50);
 
 /// Purges every minute until `end` is cancelled. A change to `retention` applies from the next purge.
 pub async fn purge_until(store: Arc<dyn OutboxAdmin>, retention: Arc<ArcSwap<Retention>>, end: impl Into<Cadence>) {
@@ -66,7 +66,7 @@ pub async fn purge_until(store: Arc<dyn OutboxAdmin>, retention: Arc<ArcSwap<Ret
     }
 }
 
-fn word(state: Finished) -> &'static str {
+pub(super) fn word(state: Finished) -> &'static str {
     match state {
         Finished::Delivered => State::Delivered.as_str(),
         Finished::Dead => State::Dead.as_str(),

@@ -47,6 +47,8 @@ const GROUPS: &[(&str, &[Metric])] = &[
         Metric(Counter, "outboxd_claimed_total{topic}", "Messages claimed for an attempt"),
         Metric(Counter, "outboxd_settled_total{topic,result}",
             "Attempts whose result was saved, by result: delivered, retry, dead or released"),
+        Metric(Counter, "outboxd_routed_total{topic}",
+            "Messages that were settled as delivered, but only copied for their subscribers or endpoints"),
         Metric(Counter, "outboxd_failures_total{topic,reason}", "Failed attempts, by failure reason"),
         Metric(Distribution, "outboxd_delivery_seconds{topic}", "Time from publishing a message to saving its delivery"),
         Metric(Counter, "outboxd_key_rests_total{topic,cause}", "Key pauses, by cause: plugin, retry-after or failures"),

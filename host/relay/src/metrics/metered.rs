@@ -74,16 +74,21 @@ impl Metered {
                 let since_publish = now.saturating_sub(Duration::from_millis(settlement.created_at_ms));
                 settled.times.get_or_insert_with(new).record(since_publish.as_secs_f64());
             }
+            settled.routed += u64::from(settlement.routed_copies().is_some());
             self.count_pause(settlement, &settled.label);
             if !notes.get(&settlement.id).is_some_and(|note| note.carryover.held_back) {
                 self.note_failure(settlement, &settled.label, now);
             }
         }
         for (topic, settled) in topics {
+            if settled.routed > 0 {
+                self.recent.routed(topic, settled.routed);
+                counter!("outboxd_routed_total", self.labels(&settled.label, None)).increment(settled.routed);
+            }
             for (result, count) in settled.results {
                 self.recent.settled(result, count);
-                if result == Transition::Delivered.result() {
-                    self.recent.delivered(topic, count);
+                if result == Transition::Delivered.result() && count > settled.routed {
+                    self.recent.delivered(topic, count - settled.routed);
                 }
                 counter!("outboxd_settled_total", self.labels(&settled.label, Some(("result", result))))
                     .increment(count);
@@ -125,12 +130,14 @@ impl Metered {
 struct Settled {
     label: Arc<str>,
     results: HashMap<&'static str, u64>,
+    /// The delivered messages that were only routed.
+    routed: u64,
     times: Option<Histogram>,
 }
 
 impl Settled {
     fn of(label: Arc<str>) -> Settled {
-        Settled { label, results: HashMap::new(), times: None }
+        Settled { label, results: HashMap::new(), routed: 0, times: None }
     }
 }
 

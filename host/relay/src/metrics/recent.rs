@@ -60,6 +60,22 @@ impl Recent {
         self.tallying.note(Tally { topic: topic.into(), delivered: count as i64, ..Tally::default() });
     }
 
+    /// Counts messages that the host has copied for their recipients.
+    pub(super) fn routed(&self, topic: &str, count: u64) {
+        self.tallying.note(Tally {
+            topic: topic.into(),
+            cause: Tally::ROUTED.into(),
+            delivered: count as i64,
+            ..Tally::default()
+        });
+    }
+
+    /// Removes the latest failures of these messages.
+    #[doc(hidden)]
+    pub fn forget_failures(&self, ids: &[String]) {
+        self.state.lock().failures.retain(|failure| !ids.contains(&failure.id));
+    }
+
     /// Counts a failed attempt and adds it to the latest failures.
     pub fn failed(&self, cause: String, failure: Failure) {
         self.tallying.note(Tally { topic: failure.topic.clone(), cause, failed: 1, ..Tally::default() });

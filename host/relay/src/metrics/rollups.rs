@@ -93,6 +93,12 @@ impl Tallying {
         self.query(store.tallies(period)).await
     }
 
+    /// Renames causes in this relay's own rollups.
+    #[doc(hidden)]
+    pub fn rename_causes(&self, rename: impl Fn(&str) -> Option<String>) {
+        self.own.lock().rename_causes(rename);
+    }
+
     pub fn of_this_relay(&self, period: Period) -> Tallies {
         self.own.lock().read(now_ms(), period)
     }

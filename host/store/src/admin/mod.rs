@@ -1,5 +1,6 @@
 //! The operator's half of the store: searches, bulk changes, purging, rollups and the audit log.
 
+pub(crate) mod contents;
 pub(crate) mod kept;
 pub(crate) mod needle;
 pub(crate) mod purge;
@@ -118,6 +119,11 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
     #[doc(hidden)]
     fn deploys(&self) -> Result<&dyn crate::OutboxDeploys, StoreError> {
         Err(StoreError::Broken("this store keeps nothing about plugins".into()))
+    }
+
+    #[doc(hidden)]
+    fn contents(&self) -> Result<&dyn crate::OutboxContents, StoreError> {
+        Err(StoreError::Broken("this store cannot read or change the contents of its messages".into()))
     }
 
     /// Summarizes the delivered messages, from a bounded number of rows. Returns `None` if there are none.

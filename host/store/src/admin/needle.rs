@@ -1,4 +1,4 @@
-//! Prepares a text search that ignores case and JSON escapes in the same way on every database.
+//! Prepares a text search that ignores case, JSON escapes and JSON spacing in the same way on every database.
 //!
 //! SQLite lowers only ASCII letters, PostgreSQL depends on its locale, and neither decodes `\u00fc`. A statement therefore
 //! lowers the ASCII letters of a message, and then replaces the other spellings of just the characters that are searched for.
@@ -38,7 +38,22 @@ impl Needle {
                 }
             }
         }
+        if typed.contains("\":") || typed.contains(['{', '}', '[', ']']) {
+            needle.ignore_json_spacing();
+        }
         needle
+    }
+
+    /// JSON is shown indented, whatever spacing its producer and the database gave it.
+    fn ignore_json_spacing(&mut self) {
+        let blanks = ["\n", "\r", "\t", "        ", "    ", "  ", "  "].map(|blank| [blank, " "]);
+        let marks = [" :", ": ", " ,", ", ", "{ ", " }", "[ ", " ]"].map(|spaced| [spaced, spaced.trim()]);
+        for [from, to] in blanks.into_iter().chain(marks) {
+            if to == " " || self.text.contains(to) {
+                self.text = self.text.replace(from, to);
+                self.replacements.push([from.into(), to.into()]);
+            }
+        }
     }
 
     /// Does what the statements do.

@@ -53,6 +53,10 @@ pub struct Tally {
 }
 
 impl Tally {
+    /// The cause beside the `delivered` messages that were only routed. Released relays add them to the others.
+    #[doc(hidden)]
+    pub const ROUTED: &str = "routed";
+
     pub fn add(&mut self, other: &Tally) {
         self.delivered = self.delivered.saturating_add(other.delivered);
         self.failed = self.failed.saturating_add(other.failed);
@@ -87,6 +91,15 @@ impl TallySheet {
                 let place = (period, now_ms / period.slot_ms(), tally.topic.clone(), tally.cause.clone());
                 self.0.entry(place).and_modify(|sum| sum.add(tally)).or_insert_with(|| tally.clone());
             }
+        }
+    }
+
+    /// Moves the counts of the causes for which `rename` returns another.
+    #[doc(hidden)]
+    pub fn rename_causes(&mut self, rename: impl Fn(&str) -> Option<String>) {
+        for ((period, slot, topic, cause), mut tally) in std::mem::take(&mut self.0) {
+            tally.cause = rename(&cause).unwrap_or(cause);
+            self.0.entry((period, slot, topic, tally.cause.clone())).and_modify(|sum| sum.add(&tally)).or_insert(tally);
         }
     }
 

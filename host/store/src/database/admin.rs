@@ -109,6 +109,10 @@ impl<D: Database> OutboxAdmin for D {
         Ok(self)
     }
 
+    fn contents(&self) -> Result<&dyn crate::OutboxContents, StoreError> {
+        Ok(self)
+    }
+
     fn replays(&self) -> Result<&dyn OutboxReplay, StoreError> {
         Ok(self)
     }

@@ -3,6 +3,7 @@
 
 mod admin;
 pub(crate) mod cancellations;
+mod contents;
 mod deploys;
 mod endpoints;
 mod records;
@@ -199,6 +200,15 @@ pub(crate) trait Database: Send + Sync {
         _: u32,
     ) -> Result<Option<(Scanned, Vec<Listed>)>, StoreError> {
         Ok(None)
+    }
+
+    async fn set_payload_statement(&self) -> Result<Arc<str>, StoreError> {
+        Ok(self.sql().set_payload.clone())
+    }
+
+    /// Removes deleted rows from the WAL, where a client can do that.
+    async fn truncate_wal(&self) -> Result<(), StoreError> {
+        Ok(())
     }
 
     async fn write_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError>;

@@ -51,9 +51,9 @@ impl<D: Database> OutboxRecords for D {
     }
 
     async fn attempt_logs(&self, id: MessageId) -> Result<Vec<AttemptLog>, StoreError> {
-        let rows: Vec<(Text,)> = self.rows(query!(self.sql().history, id)).await?;
+        let rows: Vec<(Text, Text)> = self.rows(query!(self.sql().history, &[id][..])).await?;
         // An application may have written anything into the column.
-        Ok(rows.first().and_then(|(history,)| serde_json::from_str(&history.0).ok()).unwrap_or_default())
+        Ok(rows.first().and_then(|(_, history)| serde_json::from_str(&history.0).ok()).unwrap_or_default())
     }
 
     async fn take_back(&self, ids: &[MessageId]) -> Result<u64, StoreError> {

@@ -1,5 +1,6 @@
 //! Implements [`Database`] for PostgreSQL.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -129,6 +130,12 @@ impl Database for Postgres {
             rows.into_iter().filter_map(|FailureRow { scanned: (.., matches), listed }| matches.then_some(listed));
         let listed = matches.take(scanned.ids.len()).collect();
         Ok(Some((scanned, listed)))
+    }
+
+    async fn set_payload_statement(&self) -> Result<Arc<str>, StoreError> {
+        let is_bytea = self.rows::<(bool,)>(query!(self.sql.payload_is_bytea)).await? == [(true,)];
+        let value = if is_bytea { "convert_to($2, 'UTF8')" } else { "$2::json" };
+        Ok(self.sql.set_payload.with([("new_payload", value.into())]))
     }
 
     async fn write_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {

@@ -46,7 +46,7 @@ crate::statement::statements! {
     scan scan_failures add_tallies
     long_lease
     sleepers wake_sleepers held_first_attempts
-    requeue requeue_checkpoints
+    requeue requeue_checkpoints payload_is_bytea
     versions enable_features record
     endpoint_grant endpoints_hidden endpoint_index endpoint_index_invalid key_index
     vacuum vacuum_pages

@@ -132,6 +132,13 @@ impl Database for Sqlite {
         Ok(scanned(rows, window, limit))
     }
 
+    async fn truncate_wal(&self) -> Result<(), StoreError> {
+        match self.rows::<(i64,)>(query!(self.sql.truncate_wal)).await?[..] {
+            [(0,)] => Ok(()),
+            _ => Err(StoreError::Locked("a transaction is still open; erase again when it has ended".into())),
+        }
+    }
+
     async fn write_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
         let periods = json!(Period::ALL.map(|period| [period.slot_ms(), period.slots()]));
         self.execute(query!(self.sql.add_tallies, periods.to_string(), json!(tallies).to_string())).await.map(drop)

@@ -158,6 +158,8 @@ pub(crate) fn parse(options: &StoreOptions) -> Result<SqliteConnectOptions, Stor
     Ok(connect
         .journal_mode(SqliteJournalMode::Wal)
         .pragma("journal_size_limit", LOG_BYTES_KEPT)
+        // Overwrites deleted rows wherever that takes no extra write.
+        .pragma("secure_delete", "fast")
         .synchronous(match options.sqlite_synchronous {
             SqliteSynchronous::Full => Synchronous::Full,
             SqliteSynchronous::Normal => Synchronous::Normal,

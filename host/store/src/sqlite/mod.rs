@@ -27,7 +27,7 @@ crate::statement::statements! {
     scan add_tallies
     long_lease
     sleepers wake_sleepers held_first_attempts
-    requeue requeue_checkpoints
+    requeue requeue_checkpoints truncate_wal
     versions enable_features record
     endpoint_index key_index
     columns catalog outdated doctor_server

@@ -14,6 +14,7 @@ use outboxd_store::KeyState;
 use crate::fleet::Selection;
 use crate::operations::across::{Across, Named};
 use crate::operations::activity::Activity;
+use crate::operations::events::Event;
 use crate::operations::filter::Terms;
 use crate::operations::find;
 use crate::operations::format::{counted, number, sentence};
@@ -61,8 +62,12 @@ pub async fn messages(Extension(selection): Selected, fields: Given<Fields>) -> 
     let (terms, query, after) = (&search.terms, &search.query, search.after);
     let limit = ui::messages::PAGE;
     let found = across
-        .search(limit, |admin: Admin| async move { find::page(&*admin.store, query, after, limit).await })
+        .search(limit, |admin: Admin| async move {
+            find::page_of(find::Rows::Events, &*admin.store, query, after, limit).await
+        })
         .await?;
+    let events = Event::across(&mut across, found.messages).await?;
+    let older = Event::across(&mut across, found.older).await?;
     let known: BTreeSet<String> =
         selection.opened().flat_map(|(_, admin)| topics::by_name(admin)).map(|topic| topic.stats.topic).collect();
     let page = |after: Option<&str>| link_with("/messages", terms, &[("after", after)]);
@@ -81,12 +86,12 @@ pub async fn messages(Extension(selection): Selected, fields: Given<Fields>) -> 
         @if let Some(searched) = found.searched {
             p.caveat { (sentence(&find::only_searched(searched, after))) " in each outbox. Filter by state or time, or continue with the older messages below." }
         }
-        @if found.messages.is_empty() && found.older.is_empty() { p.panel.empty { "No messages match." } } @else {
+        @if events.is_empty() && older.is_empty() { p.panel.empty { "No messages match." } } @else {
             div.panel {
-                ul.rows { @for message in &found.messages { (ui::messages::row(&message.item, Some(&message.outbox))) } }
-                @if !found.older.is_empty() {
+                ul.rows { @for message in &events { (ui::messages::row(&message.item, Some(&message.outbox))) } }
+                @if !older.is_empty() {
                     h3.bar { "Some older matches" }
-                    ul.rows { @for message in &found.older { (ui::messages::row(&message.item, Some(&message.outbox))) } }
+                    ul.rows { @for message in &older { (ui::messages::row(&message.item, Some(&message.outbox))) } }
                 }
             }
         }

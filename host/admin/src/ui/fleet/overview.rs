@@ -12,6 +12,7 @@ use crate::error::Problem;
 use crate::fleet::{FleetAdmin, OutboxStatus, Selection};
 use crate::operations::activity::Activity;
 use crate::operations::format::{number, sentence};
+use crate::operations::traffic::Traffic;
 use crate::query::Fields;
 use crate::ui::context::{outbox_field, relative, url};
 use crate::ui::frame::{Page, Shown};
@@ -33,7 +34,7 @@ pub async fn show(
     let page = page.map_err(|_| Problem::BadRequest("page must be a number".into()))?.max(1);
     let mut activity = Activity::empty(period);
     for (_, admin) in selection.opened() {
-        activity.add(Activity::new(&admin.recent.tallying.of_this_relay(period), period, &[], false));
+        activity.add(Traffic::new(&admin.recent.tallying.of_this_relay(period), period, &[], false).without_routing());
     }
     let (loaded, brokers) = ((fleet.plugins)(), fleet.brokers.list());
     let limits = selection.opened().next().map(|(_, admin)| plugins::statuses(admin)).unwrap_or_default();

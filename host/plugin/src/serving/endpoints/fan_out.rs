@@ -69,16 +69,28 @@ impl EndpointFanOut {
         }
 
         let own_id = message.id.to_string();
-        let (original, via) = match Lineage::of(message) {
+        let (mut original, via) = match Lineage::of(message) {
             Lineage::Copy { of, .. } if of.topic == topic => (of, Some(message.id)),
             _ => (Original { id: &own_id, topic, key }, None),
+        };
+        // The plugin's settings may refer to the tenant where every other message has it.
+        let mut tenant_header = None;
+        match &self.tenant {
+            TenantSource::Key if is_test => original.key = Some(tenant),
+            TenantSource::Header(name) if is_test => tenant_header = Some((name.clone(), tenant.to_owned())),
+            _ => {}
+        }
+        let copy_for = |endpoint: &str| {
+            let mut copy = EndpointCopy::new(plugin, endpoint, tenant, original).via(via);
+            copy.headers.extend(tenant_header.clone());
+            FollowUp::EndpointCopy(copy)
         };
         // Disabled endpoints get copies too. They become dead letters, which can be resent however short the retention is.
         let follow_ups: Vec<FollowUp> = endpoints
             .iter()
             .filter(|endpoint| only.is_none_or(|only| only == endpoint.id))
             .filter(|endpoint| is_test || endpoint_wants(&endpoint.topics, topic))
-            .map(|endpoint| FollowUp::EndpointCopy(EndpointCopy::new(plugin, &endpoint.id, tenant, original).via(via)))
+            .map(|endpoint| copy_for(&endpoint.id))
             .collect();
         let response_excerpt = follow_ups.is_empty().then(|| {
             counter!("outboxd_endpoint_unmatched_total", "plugin" => plugin.to_owned()).increment(1);

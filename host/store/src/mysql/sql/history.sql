@@ -1,4 +1,4 @@
--- The history of a message as it is stored: ?1 id.
-select coalesce(m.history, '[]') as history
-from {table} as m
-where m.id = ?1
+-- Histories as they are stored: ?1 ids.
+select hex(m.id), coalesce(m.history, '[]') as history
+from {table} as m force index (primary)
+where m.id in (?1)

@@ -111,7 +111,7 @@ pub(crate) fn of_shard(table: &TableName, shard: &Shard) -> Statements {
     let mut sql = Statements::new(&names_in(table, shard));
     let common = &mut sql.common;
     // These only serve cancel and replace.
-    for needless in [&mut sql.long_lease, &mut common.purge_replacements] {
+    for needless in [&mut sql.long_lease, &mut common.purge_replacements, &mut common.erase_replacements] {
         needless.replace("select where false");
     }
     for statement in [&mut common.schedules, &mut common.register_schedule, &mut common.record_tick] {

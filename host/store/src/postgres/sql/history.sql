@@ -1,4 +1,4 @@
--- The history of a message as it is stored: $1 id.
-select coalesce(m.history::text, '[]') as history
+-- Histories as they are stored: $1 ids.
+select m.id::text, coalesce(m.history::text, '[]') as history
 from {table} as m
-where m.id = $1
+where m.id = any ($1::uuid[])

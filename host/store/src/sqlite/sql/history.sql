@@ -1,4 +1,4 @@
--- The history of a message as it is stored: ?1 id.
-select coalesce(m.history, '[]') as history
+-- Histories as they are stored: ?1 ids.
+select m.id, coalesce(m.history, '[]') as history
 from {table} as m
-where m.id = ?1
+where m.id in (select value from json_each(?1))

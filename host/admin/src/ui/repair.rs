@@ -1,0 +1,75 @@
+//! The form that corrects a dead letter's payload.
+
+use axum::Extension;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Redirect, Response};
+use maud::html;
+use outboxd_core::MessageId;
+use outboxd_store::Changed;
+
+use super::context::{csrf_field, url};
+use super::forms::Submitted;
+use super::frame::{Page, ProblemPage, Shown};
+use super::layout::{hidden, text};
+use crate::Admin;
+use crate::error::Problem;
+use crate::operations::actor::Person;
+use crate::operations::format::{sentence, short_id};
+use crate::operations::{OperationError, repair};
+use crate::query::{Fields, parse_id};
+
+pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> Shown {
+    let Query(fields) = fields?;
+    fields.only(&[&["id"]])?;
+    page(&admin, parse_id(fields.one("id").unwrap_or_default())?, None).await
+}
+
+pub async fn run(
+    State(admin): State<Admin>,
+    Extension(person): Extension<Person>,
+    form: Submitted,
+) -> Result<Response, ProblemPage> {
+    let id = parse_id(form.fields.one("id").unwrap_or_default())?;
+    // Browsers send each line break of a text area as CRLF.
+    let payload = form.fields.one("payload").unwrap_or_default().replace("\r\n", "\n");
+    match repair::repair(&*admin.store, &person, id, payload.as_bytes()).await {
+        Ok(_) => Ok(Redirect::to(&form.back(Changed::Yes.into())).into_response()),
+        Err(OperationError::Invalid(why)) => {
+            Ok((StatusCode::BAD_REQUEST, page(&admin, id, Some((&payload, &why))).await?).into_response())
+        }
+        Err(error) => Err(Problem::from(error).into()),
+    }
+}
+
+/// `rejected` is what the operator has typed, and what is wrong with it.
+async fn page(admin: &Admin, id: MessageId, rejected: Option<(&str, &str)>) -> Shown {
+    let message = repair::dead_letter(&*admin.store, id).await.map_err(Problem::from)?;
+    let warnings = repair::warnings(&*admin.store, id).await?;
+    let summary = &message.summary;
+    let back = format!("/messages/{id}");
+    let payload = rejected.map(|(typed, _)| typed).or(message.payload.as_deref());
+    let body = html! {
+        form.panel.pad.question method="post" action=(url("/do/repair")) {
+            (csrf_field())
+            (hidden("id", &summary.id))
+            (hidden("back", &back))
+            h1 { "Repair " (text(&summary.topic, 200)) " " code { (short_id(&summary.id)) } }
+            @if let Some(error) = &summary.last_error { p.error { (text(error, 2000)) } }
+            @if let Some(payload) = payload {
+                div.filter { label { "Payload" textarea name="payload" rows="14" spellcheck="false" required { (payload) } } }
+            } @else {
+                p { "The payload is binary, or too large to edit here. Run " code { "outboxd messages repair " (id) " --file FILE" } }
+            }
+            @if let Some((_, why)) = rejected { p.problem role="alert" { (text(&sentence(why), 500)) "." } }
+            p { "Only this message changes, and its old payload is not kept." }
+            @for warning in warnings { p.caveat { (sentence(warning)) "." } }
+            div.actions {
+                @if payload.is_some() { button.primary { "Save and redrive" } }
+                a.button href=(url(&back)) { "Back to the message" }
+            }
+        }
+    };
+    Ok(Page::new("Repair", body))
+}

@@ -1,0 +1,43 @@
+//! Reads and prints `[retention.topics]`.
+
+use outboxd_base::toml_reader::Reader;
+use outboxd_core::retention::TopicRetention;
+use outboxd_core::{CopyTopic, TopicPattern};
+use outboxd_relay::maintenance::purge::Retention;
+
+use super::print::{quoted, time};
+
+/// A rule can't exceed the `global` period, so that a relay without the rule never deletes too early.
+pub(super) fn read(topics: &Reader, global: Retention) -> TopicRetention {
+    let mut rules = TopicRetention::default();
+    for topic in topics.keys() {
+        let Some(rule) = topics.table(&topic) else { continue };
+        let pattern = TopicPattern::parse(&topic).map_err(|why| topics.error(&topic, why)).ok();
+        if CopyTopic::is_for_endpoints(&topic) {
+            topics.error(&topic, "copies follow the rule of their original; name its topic");
+        }
+        for (state, periods, global) in
+            [("delivered", &mut rules.delivered, global.delivered), ("dead", &mut rules.dead, global.dead)]
+        {
+            let Some(period) = rule.duration_or_never(state) else { continue };
+            if let Some(max) = global.filter(|max| period.is_none_or(|period| period > *max)).map(time) {
+                let advice = "raise that, and shorten the other topics with a rule for \"*\"";
+                rule.error(state, format!("must not be longer than retention.{state}, {max}; {advice}"));
+            }
+            periods.0.extend(pattern.clone().map(|pattern| (pattern, period)));
+        }
+    }
+    rules
+}
+
+pub(super) fn printed(rules: &TopicRetention) -> String {
+    let mut lines = Vec::new();
+    for (state, periods) in [("delivered", &rules.delivered), ("dead", &rules.dead)] {
+        for (topic, period) in &periods.0 {
+            let period = period.map_or_else(|| quoted("never"), time);
+            lines.push(format!("{}.{state} = {period}", quoted(topic)));
+        }
+    }
+    lines.sort();
+    if lines.is_empty() { String::new() } else { format!("\n\n[retention.topics]\n{}", lines.join("\n")) }
+}

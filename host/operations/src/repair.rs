@@ -1,0 +1,66 @@
+//! Corrects a dead letter's payload and redrives it. Only its own row changes, not its original or the other copies.
+
+use outboxd_base::input::without_bom;
+use outboxd_core::{MessageId, binary};
+use outboxd_store::{MessageDetail, OutboxAdmin, StoreError};
+use serde::Serialize;
+use serde::de::IgnoredAny;
+
+use super::OperationError;
+use super::actor::Person;
+
+/// The result of a repair.
+#[derive(Serialize, utoipa::ToSchema)]
+pub struct Repaired {
+    /// Why the correction may have no effect.
+    pub warnings: Vec<&'static str>,
+}
+
+/// Loads a message that can be repaired.
+pub async fn dead_letter(store: &dyn OutboxAdmin, id: MessageId) -> Result<MessageDetail, OperationError> {
+    match store.show(id).await? {
+        None => Err(OperationError::NotFound(format!("there is no message {id}"))),
+        Some(message) if message.summary.state != "dead" => Err(not_dead(id)),
+        Some(message) => Ok(message),
+    }
+}
+
+pub async fn warnings(store: &dyn OutboxAdmin, id: MessageId) -> Result<Vec<&'static str>, StoreError> {
+    let mut warnings = vec!["the message keeps its ID, so a receiver that deduplicates may ignore the correction"];
+    if store.checkpoint(id).await?.is_some() {
+        warnings.push("its handler continues from its checkpoint, and does not repeat the earlier steps");
+    }
+    Ok(warnings)
+}
+
+/// `payload` is JSON, or the bytes of a binary message.
+pub async fn repair(
+    store: &dyn OutboxAdmin,
+    person: &Person,
+    id: MessageId,
+    payload: &[u8],
+) -> Result<Repaired, OperationError> {
+    let message = dead_letter(store, id).await?;
+    let contents = store.contents()?;
+    let stored = stored_form(&message, payload, contents.payload_bytes_max()).map_err(OperationError::Invalid)?;
+    let warnings = warnings(store, id).await?;
+    let change = async { Ok(contents.repair(id, &stored).await?.into()) };
+    let done = person.changes(store, "repair", &format!("the payload of {id}"), change).await?;
+    if done.changed == 0 { Err(not_dead(id)) } else { Ok(Repaired { warnings }) }
+}
+
+fn stored_form(message: &MessageDetail, payload: &[u8], bytes_max: u64) -> Result<String, String> {
+    if payload.len() as u64 > bytes_max {
+        return Err(format!("the payload has {} bytes, but payload_max is {bytes_max}", payload.len()));
+    }
+    if message.content_type.is_some() {
+        return Ok(binary::encode(payload));
+    }
+    let text = without_bom(str::from_utf8(payload).map_err(|_| "the payload is not UTF-8")?);
+    serde_json::from_str::<IgnoredAny>(text).map_err(|error| format!("the payload is not JSON: {error}"))?;
+    Ok(text.into())
+}
+
+fn not_dead(id: MessageId) -> OperationError {
+    OperationError::Invalid(format!("message {id} is not a dead letter, and only those can be repaired"))
+}

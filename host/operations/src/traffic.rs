@@ -1,0 +1,50 @@
+//! Tells routing from delivering in the [`Activity`] of a period, whose released curves count both as `delivered`.
+
+use std::collections::BTreeMap;
+
+use outboxd_store::{Period, Tallies, Tally};
+use serde::Serialize;
+
+use super::activity::{Activity, add_up};
+
+/// The attempts of a period, and which of them only routed a message.
+#[derive(Clone, Debug, Serialize, utoipa::ToSchema)]
+pub struct Traffic {
+    #[serde(flatten)]
+    pub activity: Activity,
+    /// By topic, the part of `delivered` that was only copied for subscribers or endpoints.
+    pub routed: BTreeMap<String, Vec<i64>>,
+}
+
+impl Traffic {
+    /// Takes the arguments of [`Activity::new`].
+    pub fn new(tallies: &Tallies, period: Period, topics: &[String], is_of_fleet: bool) -> Traffic {
+        let rows = tallies.rows.iter().filter(|(_, tally)| tally.cause == Tally::ROUTED).cloned().collect();
+        let routed = Activity::new(&Tallies { slot_now: tallies.slot_now, rows }, period, topics, is_of_fleet).topics;
+        let routed = routed.into_iter().map(|(topic, curves)| (topic, curves.delivered)).collect();
+        Traffic { activity: Activity::new(tallies, period, topics, is_of_fleet), routed }
+    }
+
+    pub fn empty(period: Period) -> Traffic {
+        Traffic { activity: Activity::empty(period), routed: BTreeMap::new() }
+    }
+
+    /// Adds another outbox.
+    pub fn add(&mut self, other: Traffic) {
+        self.activity.add(other.activity);
+        for (topic, curve) in other.routed {
+            self.routed.entry(topic).and_modify(|sum| add_up(sum, &curve)).or_insert(curve);
+        }
+    }
+
+    /// Returns curves in which `delivered` means that a plugin delivered.
+    pub fn without_routing(&self) -> Activity {
+        let mut activity = self.activity.clone();
+        for (topic, routed) in &self.routed {
+            for curves in activity.topics.get_mut(topic).into_iter().chain([&mut activity.total]) {
+                curves.delivered.iter_mut().zip(routed).for_each(|(delivered, routed)| *delivered -= routed);
+            }
+        }
+        activity
+    }
+}

@@ -1,0 +1,122 @@
+//! Implements [`OutboxContents`].
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use outboxd_core::{Lineage, MessageId};
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::{Database, query};
+use crate::row::{RowId, headers};
+use crate::statement::Statement;
+use crate::text::Text;
+use crate::{Changed, EntryDetails, Finished, FinishedMessage, OutboxContents, Remnant, StoreError};
+
+#[async_trait]
+impl<D: Database> OutboxContents for D {
+    fn payload_bytes_max(&self) -> u64 {
+        self.payload_max().unsigned_abs()
+    }
+
+    async fn payloads(&self, ids: &[MessageId]) -> Result<BTreeMap<MessageId, Vec<u8>>, StoreError> {
+        let rows: Vec<(Text, Vec<u8>)> = self.rows(query!(self.sql().payloads, ids, self.payload_max())).await?;
+        rows.into_iter().map(|(id, payload)| Ok((message_id(id)?, payload))).collect()
+    }
+
+    async fn histories(&self, ids: &[MessageId]) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, StoreError> {
+        let rows: Vec<(Text, Text)> = self.rows(query!(self.sql().history, ids)).await?;
+        rows.into_iter().map(|(id, history)| Ok((message_id(id)?, entries(&history.0)))).collect()
+    }
+
+    async fn copies(
+        &self,
+        originals: &[MessageId],
+        among: RangeInclusive<Uuid>,
+        window: u32,
+    ) -> Result<Vec<MessageId>, StoreError> {
+        let originals = Vec::from_iter(originals.iter().map(MessageId::to_string));
+        let copies = query!(self.sql().copies, originals, MessageId(*among.start()), MessageId(*among.end()), window);
+        self.rows(copies).await?.into_iter().map(|(id,)| message_id(id)).collect()
+    }
+
+    async fn repair(&self, id: MessageId, payload: &str) -> Result<Changed, StoreError> {
+        let set_payload = self.set_payload_statement().await?;
+        let redrive = query!(self.sql().redrive, &[id][..], 1_u32, Duration::ZERO, Duration::ZERO);
+        let was_dead = self.waking(self.execute_if(query!(set_payload, id, payload), redrive).await)?;
+        Ok(Changed::from_rows(was_dead.into()))
+    }
+
+    async fn finished(
+        &self,
+        state: Finished,
+        ages: RangeInclusive<Duration>,
+        after: Option<&FinishedMessage>,
+        limit: u32,
+    ) -> Result<Vec<FinishedMessage>, StoreError> {
+        let position = after.map_or(0, |last| last.position);
+        let id = after.map_or(MessageId(Uuid::nil()), |last| last.id);
+        let page = query!(for_state(&self.sql().finished_page, state), *ages.start(), *ages.end(), position, id, limit);
+        self.rows(page).await?.into_iter().map(finished_message).collect()
+    }
+
+    async fn purge_ids(&self, ids: &[MessageId], state: Finished, older_than: Duration) -> Result<u64, StoreError> {
+        let purge = for_state(&self.sql().purge_ids, state);
+        let mut parts = vec![ids];
+        let mut deleted = 0;
+        while let Some(part) = parts.pop() {
+            match self.change_messages(query!(purge, part, older_than)).await {
+                Err(StoreError::Refused(_)) if part.len() > 1 => parts.extend(part.chunks(part.len().div_ceil(2))),
+                Err(StoreError::Refused(error)) => {
+                    self.undeletable().1.log("a finished message cannot be purged and is skipped", &error);
+                }
+                count => deleted += count?,
+            }
+        }
+        Ok(deleted)
+    }
+
+    async fn counted_causes(&self) -> Result<Vec<String>, StoreError> {
+        let rows: Vec<(Text,)> = self.rows(query!(self.sql().counted_causes)).await?;
+        Ok(rows.into_iter().map(|(cause,)| cause.0).collect())
+    }
+
+    async fn erase_remnant(&self, remnant: Remnant<'_>) -> Result<(), StoreError> {
+        let sql = self.sql();
+        let erase = match remnant {
+            Remnant::Cause { name, replacement } => query!(sql.erase_cause, name, replacement),
+            Remnant::AuditEntry { id, replacement } => query!(sql.erase_filter, id, replacement),
+            Remnant::EndpointErrors(ids) => query!(sql.erase_endpoint_errors, ids.to_vec()),
+            Remnant::Keys(keys) => query!(sql.erase_keys, keys.to_vec()),
+            Remnant::ReplaceKeys(ids) => query!(sql.erase_replacements, ids),
+            Remnant::Wal => return self.truncate_wal().await,
+        };
+        self.execute(erase).await.map(drop)
+    }
+}
+
+/// A partial index serves only a statement that spells out its state.
+fn for_state(statement: &Statement, state: Finished) -> Arc<str> {
+    statement.with([("finished", if state == Finished::Dead { "dead" } else { "delivered" }.into())])
+}
+
+fn message_id(id: Text) -> Result<MessageId, StoreError> {
+    id.0.uuid().map(MessageId)
+}
+
+/// The history may have been edited by hand, so invalid entries are skipped.
+fn entries(history: &str) -> Vec<EntryDetails> {
+    let entries: Vec<Value> = serde_json::from_str(history).unwrap_or_default();
+    entries.into_iter().filter_map(|entry| serde_json::from_value(entry).ok()).collect()
+}
+
+fn finished_message(row: (Text, i64, i64, Text, Option<Text>)) -> Result<FinishedMessage, StoreError> {
+    let (id, position, age_ms, Text(topic), stored_headers) = row;
+    let headers = stored_headers.map(|text| headers(&text.0)).unwrap_or_default();
+    let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+    let topic = Lineage::decode(&topic, None, header).original().map_or(&*topic, |original| original.topic).into();
+    Ok(FinishedMessage { id: message_id(id)?, topic, age: Duration::from_millis(age_ms.max(0) as u64), position })
+}

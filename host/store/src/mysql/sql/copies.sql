@@ -1,0 +1,5 @@
+-- The copies in a range of IDs: ?1 IDs of their originals, ?2 and ?3 least and greatest ID, ?4 most messages to examine.
+select hex(m.id)
+from (select s.id from {table} as s force index (primary) where s.id between ?2 and ?3 order by s.id limit ?4) as w
+straight_join {table} as m force index (primary) on m.id = w.id
+where {original_id} in (?1)

@@ -1,0 +1,5 @@
+-- Payloads as they are stored: ?1 ids, ?2 largest payload to load.
+select hex(m.id), m.payload
+from {table} as m force index (primary)
+where m.id in (?1)
+    and length(m.payload) <= ?2

@@ -1,0 +1,5 @@
+-- Replaces a dead letter's payload: ?1 id, ?2 JSON.
+update {table}
+set payload = convert(?2 using utf8mb4)
+where id = ?1
+    and state = 'dead'

@@ -1,0 +1,3 @@
+-- The causes in the rollups, of any age.
+select distinct cause
+from {tallies}

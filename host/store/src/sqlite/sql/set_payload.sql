@@ -1,0 +1,5 @@
+-- Replaces a dead letter's payload: ?1 id, ?2 JSON.
+update {table}
+set payload = ?2
+where id = ?1
+    and state = 'dead'

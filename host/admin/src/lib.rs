@@ -33,6 +33,7 @@ pub use fleet::{FleetAdmin, Outbox, Outboxes};
 pub use fleet_router::fleet_router;
 use guard::{Guard, guarded};
 use metrics_exporter_prometheus::PrometheusHandle;
+use operations::attempts::FullStory;
 use operations::story::Story;
 use outboxd_base::handler::Handlers;
 use outboxd_brokers::Brokers;
@@ -88,11 +89,17 @@ impl Admin {
     }
 
     /// Loads a message's story, with the name of the plugin that handles its topic on this relay.
-    async fn story(&self, id: MessageId) -> Result<Option<Story>, StoreError> {
+    async fn story(&self, id: MessageId) -> Result<Option<FullStory>, StoreError> {
         // The host itself makes the copies for subscribers, under a name that is no plugin's.
         let is_plugin = |name: &String| (self.plugins)().iter().any(|plugin| plugin.name == *name);
-        Story::load(&*self.store, id, |topic| Some(self.handlers.route(topic)?.plugin.to_string()).filter(is_plugin))
-            .await
+        let Some(story) = Story::load(&*self.store, id, |topic| {
+            Some(self.handlers.route(topic)?.plugin.to_string()).filter(is_plugin)
+        })
+        .await?
+        else {
+            return Ok(None);
+        };
+        FullStory::load(&*self.store, id, story).await.map(Some)
     }
 }
 

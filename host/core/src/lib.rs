@@ -42,6 +42,8 @@ mod subscription;
 mod table;
 mod text;
 mod topic;
+#[doc(hidden)]
+pub mod transcript;
 mod transition;
 mod turns;
 mod url_credentials;

@@ -62,6 +62,13 @@ impl CallEgress {
 
     /// Sends an admitted message, and returns when the broker has confirmed it.
     pub async fn send_to_broker(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
+        let record = self.record_send(name, message);
+        let sent = self.send_one(name, message).await;
+        record.end(&sent);
+        sent
+    }
+
+    async fn send_one(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
         if let Transport::Script(script) = &self.gateway.transport {
             self.mocked_protocol(name).map_or(Ok(()), |protocol| message.check(protocol))?;
             return script.brokers.answer(name, message);
@@ -122,7 +129,9 @@ impl CallEgress {
         };
         let awaited = self.begin_send(name, "").await;
         let started = Instant::now();
+        let records = Vec::from_iter(messages.iter().map(|message| self.record_send(name, message)));
         let sent = broker.send_all(messages).await;
+        records.iter().zip(&sent).for_each(|(record, sent)| record.end(sent));
         self.end_send(awaited, &sent);
         if sent.iter().any(|one| matches!(one, Err(SendError::Unavailable(_)))) {
             self.note_missing_token(name, broker);

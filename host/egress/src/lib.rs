@@ -41,6 +41,8 @@ pub use self::call::exchanges::{BrokerSend, Exchange};
 pub use self::call::gateway::Gateway;
 pub use self::call::idempotency::{KeyHistory, SentKeys};
 pub use self::call::limits::Limits;
+#[doc(hidden)]
+pub use self::call::{content::shown_header, idempotency::is_idempotency_header, recorder::Transcripts};
 pub use self::credentials::{AwsKeys, Credentials};
 pub use self::guard::addresses::AddressGuard;
 pub use self::guard::credentials::{CredentialGrant, Origin};

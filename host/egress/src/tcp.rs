@@ -79,10 +79,7 @@ impl CallEgress {
     /// call resolved to it.
     pub fn admit_connection(&self, address: SocketAddr) -> Result<(), EgressError> {
         let admitted = self.try_admit_connection(address).inspect_err(|error| self.note(error));
-        if let Some(exchanges) = &self.gateway.exchanges {
-            let said = admitted.as_ref().map_or_else(ToString::to_string, |()| "allowed".into());
-            exchanges.begin(&Method::CONNECT, &address.to_string(), &self.redactor).end(said);
-        }
+        self.record_request(&Method::CONNECT, &address.to_string(), None, false).end(admitted.clone().map(|()| None));
         if admitted.is_ok() {
             // It counts as failed until it is connected: the call may end before.
             self.target_status.lock().tried_tcp(TcpAttempt::Failed);

@@ -1,23 +1,27 @@
 //! Runs a candidate plugin on real messages, as their first attempt after a redrive would. No result, follow-up or
 //! checkpoint is written.
 
+use std::collections::BTreeMap;
+
 use outboxd_core::{Attempt, Claim, Jitter, LeaseId, MessageId, Order, State, Transition, decide};
-use outboxd_plugin::{BrokerSend, Exchange, Invoked, OnePlugin};
+use outboxd_plugin::{BrokerSend, Exchange, OnePlugin, Responses, Run};
 use outboxd_store::{OutboxAdmin, StoreError};
 use serde::Serialize;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
+use super::attempts::AttemptRecord;
 use super::filter::Query;
 use super::find;
 use super::format::counted;
+use super::playback::Playback;
 use super::recording::Recording;
 use super::responses::Simulated;
 
 /// Where the responses to the plugin's requests come from.
 #[derive(Clone, Debug)]
 pub enum Answers {
-    /// The request that was recorded gets the recorded response, and any other 200. Nothing is sent.
+    /// A request that was recorded gets its response, and any other 200. Nothing is sent.
     Recorded,
     /// The requests get these responses in order, and the last one repeats. Nothing is sent.
     Assumed(Simulated),
@@ -98,7 +102,7 @@ pub async fn choose(
     if search.topics.is_empty() { Ok(vec![]) } else { find::all(store, &query, None, limit).await }
 }
 
-fn handles(plugin: &OnePlugin, topic: &str) -> bool {
+pub(super) fn handles(plugin: &OnePlugin, topic: &str) -> bool {
     plugin.manifest.topics.iter().any(|pattern| pattern.matches(topic))
 }
 
@@ -109,17 +113,58 @@ pub async fn try_one(
     id: MessageId,
     answers: &mut Answers,
 ) -> Result<Tried, StoreError> {
+    Ok(try_with_record(store, plugin, id, answers).await?.tried)
+}
+
+/// The outcome that a message would have, and what its attempt would send.
+#[doc(hidden)]
+#[derive(Serialize)]
+pub struct DryRun {
+    #[serde(flatten)]
+    pub tried: Tried,
+    #[serde(flatten)]
+    pub record: AttemptRecord,
+}
+
+impl DryRun {
+    /// Like [`Tried::details`], with the headers and bodies below each request and send.
+    pub fn details(&self) -> Vec<(&str, String)> {
+        let mut details = Vec::<(&str, String)>::new();
+        for (name, value) in self.tried.details() {
+            let index = details.iter().filter(|(earlier, _)| *earlier == name).count();
+            details.push((name, value.clone()));
+            details.extend(self.record.details_of(name, index));
+        }
+        details
+    }
+
+    fn skipped(tried: Tried, why: String) -> DryRun {
+        DryRun { tried: Tried { error: Some(why), ..tried }, record: AttemptRecord::default() }
+    }
+}
+
+#[doc(hidden)]
+pub async fn try_with_record(
+    store: &dyn OutboxAdmin,
+    plugin: &OnePlugin,
+    id: MessageId,
+    answers: &mut Answers,
+) -> Result<DryRun, StoreError> {
     let skipped = Tried { id: id.to_string(), result: "skipped", ..Tried::default() };
     let Some(recording) = Recording::load(store, id).await? else {
-        return Ok(Tried { error: Some("there is no such message".into()), ..skipped });
+        return Ok(DryRun::skipped(skipped, "there is no such message".into()));
     };
     let summary = &recording.message.summary;
     let skipped = Tried { topic: summary.topic.clone(), error_before: summary.last_error.clone(), ..skipped };
     let called = match answers {
-        Answers::Live => call(plugin, id, &recording, None).await.map(|invoked| (invoked, None)),
-        Answers::Recorded => call_as_recorded(plugin, id, &recording).await,
+        Answers::Live => call(plugin, id, &recording, Responses::Live).await.map(|run| (run, Replayed::new())),
+        Answers::Recorded => {
+            call_as_recorded(plugin, id, &recording, &Playback::load(store, id, &recording).await?).await
+        }
         Answers::Assumed(simulated) => match simulated.replies(store, &summary.topic).await? {
-            Ok(replies) => call(plugin, id, &recording, Some(&repeated(replies))).await.map(|invoked| (invoked, None)),
+            Ok(replies) => call(plugin, id, &recording, Responses::InOrder(&repeated(replies)))
+                .await
+                .map(|run| (run, Replayed::new())),
             Err(why) => Err(why),
         },
     };
@@ -128,14 +173,14 @@ pub async fn try_one(
         Answers::Assumed(simulated) => simulated.lacks_body(),
         _ => !is_live,
     };
-    let (invoked, recorded) = match called {
+    let (Run { invoked, transcript, .. }, recorded) = match called {
         Ok(called) => called,
-        Err(why) => return Ok(Tried { error: Some(why), ..skipped }),
+        Err(why) => return Ok(DryRun::skipped(skipped, why)),
     };
     let transition = decide(invoked.outcome, None, Attempt(1), &plugin.manifest.retry, Jitter::new(0.0));
     let request = |(index, Exchange { line, answer, .. }): (usize, &Exchange)| {
-        let source = match recorded {
-            Some(recorded) if recorded == index => " (recorded)",
+        let source = match recorded.get(&index) {
+            Some(_) => " (recorded)",
             _ if is_live || answer.starts_with("denied") => "",
             _ => " (assumed)",
         };
@@ -145,10 +190,9 @@ pub async fn try_one(
         let source = if !is_live && *answer == "confirmed" { " (assumed)" } else { "" };
         format!("{broker} {destination} -> {answer}{source}")
     };
-    let is_incomplete_success = |(index, exchange): (usize, &Exchange)| {
-        (recorded != Some(index) || !recording.has_whole_response()) && exchange.answer.starts_with('2')
-    };
-    Ok(Tried {
+    let is_incomplete_success =
+        |(index, exchange): (usize, &Exchange)| recorded.get(&index) != Some(&true) && exchange.answer.starts_with('2');
+    let tried = Tried {
         may_need_a_body: lacks_body
             && transition != Transition::Delivered
             && invoked.requests.iter().enumerate().next_back().is_some_and(is_incomplete_success),
@@ -158,7 +202,9 @@ pub async fn try_one(
         requests: invoked.requests.iter().enumerate().map(request).collect(),
         published: invoked.published.into_iter().map(|draft| draft.topic).collect(),
         ..skipped
-    })
+    };
+    let record = AttemptRecord::of(transcript, recording.payload().ok().as_deref(), recording.message.payload_bytes);
+    Ok(DryRun { tried, record })
 }
 
 /// The number of requests of one call that get a response.
@@ -173,38 +219,56 @@ fn repeated(mut replies: Vec<Value>) -> Vec<Value> {
     replies
 }
 
-/// Calls the plugin. Without `replies`, its requests are really sent.
-async fn call(
+pub(super) async fn call(
     plugin: &OnePlugin,
     id: MessageId,
     recording: &Recording,
-    replies: Option<&[Value]>,
-) -> Result<Invoked, String> {
+    responses: Responses<'_>,
+) -> Result<Run, String> {
     let (claim, topic) = (claim(id, recording)?, &recording.message.summary.topic);
     if !handles(plugin, topic) {
         return Err(format!("the plugin's manifest does not list topic {topic:?}"));
     }
-    plugin.replay(&claim, recording.checkpoint.clone(), replies).await
+    plugin.run(&claim, recording.checkpoint.clone(), responses).await
 }
 
-/// Calls the plugin, and also returns which of its requests got the recorded response.
+/// The positions of the requests that got a recorded response, and whether that was whole.
+type Replayed = BTreeMap<usize, bool>;
+
 async fn call_as_recorded(
     plugin: &OnePlugin,
     id: MessageId,
     recording: &Recording,
-) -> Result<(Invoked, Option<usize>), String> {
-    let mut replies = repeated(vec![json!({ "status": 200 })]);
-    // Replies are matched by position, so a first call shows where the recorded request comes.
-    let first = call(plugin, id, recording, Some(&replies)).await?;
-    let Some((attempt, reply)) = recording.answer() else { return Ok((first, None)) };
-    let took_a_reply = |exchange: &Exchange| exchange.answer.starts_with("200");
-    let is_the_same = |exchange: &Exchange| attempt.request.as_ref().is_none_or(|line| *line == exchange.line);
-    let Some(index) = first.requests.iter().rposition(|exchange| took_a_reply(exchange) && is_the_same(exchange))
-    else {
-        return Ok((first, None));
+    playback: &Playback,
+) -> Result<(Run, Replayed), String> {
+    let first = call(
+        plugin,
+        id,
+        recording,
+        Responses::Recorded { replies: &playback.replies, confirms: &[], fixed_time_ms: None },
+    )
+    .await?;
+    let requests = first.transcript.exchanges.iter().filter(|exchange| exchange.broker.is_none()).enumerate();
+    let answered = Vec::from_iter(
+        requests.filter(|(_, exchange)| exchange.failure.as_ref().is_none_or(|failure| failure.kind != "denied")),
+    );
+    let used = answered.iter().zip(first.script.iter().flat_map(|script| script.used()));
+    let replayed =
+        Replayed::from_iter(used.filter_map(|((position, _), reply)| Some((*position, !playback.are_cut[reply?]))));
+
+    // An older relay has kept only its last response, and the request only if it failed.
+    let Some((attempt, reply)) = recording.answer().filter(|_| replayed.is_empty()) else {
+        return Ok((first, replayed));
     };
-    replies[first.requests[..index].iter().filter(|exchange| took_a_reply(exchange)).count()] = reply;
-    Ok((call(plugin, id, recording, Some(&replies)).await?, Some(index)))
+    let Some(index) =
+        answered.iter().rposition(|(_, exchange)| attempt.request.as_ref().is_none_or(|line| *line == exchange.to))
+    else {
+        return Ok((first, replayed));
+    };
+    let mut replies = repeated(vec![json!({ "status": 200 })]);
+    replies[index] = reply;
+    let replayed = Replayed::from([(answered[index].0, recording.has_whole_response())]);
+    Ok((call(plugin, id, recording, Responses::InOrder(&replies)).await?, replayed))
 }
 
 fn claim(id: MessageId, recording: &Recording) -> Result<Claim, String> {

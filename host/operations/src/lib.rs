@@ -10,9 +10,14 @@ pub mod act;
 pub mod activity;
 pub mod actor;
 mod anonymize;
+#[doc(hidden)]
+pub mod attempts;
 pub mod bulk;
 pub mod causes;
+#[doc(hidden)]
+pub mod compare;
 pub mod copies;
+mod differences;
 pub mod dry_run;
 pub mod endpoints;
 pub mod environment;
@@ -29,6 +34,8 @@ pub mod format;
 mod linked;
 pub mod merged;
 pub mod orphans;
+#[doc(hidden)]
+pub mod playback;
 pub mod recording;
 #[doc(hidden)]
 pub mod remnants;

@@ -172,7 +172,7 @@ pub(super) fn restored(stored: &str) -> Option<String> {
     closed.filter(|closed| is_json(closed))
 }
 
-fn is_json(body: &str) -> bool {
+pub(super) fn is_json(body: &str) -> bool {
     body.trim_start().starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(body).is_ok()
 }
 

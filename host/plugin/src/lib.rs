@@ -44,6 +44,8 @@ pub use compile::{Kind, error_chain, kind};
 pub use limits::{Limits, MEMORY_BYTES_MAX};
 pub use manifest::{Ceiling, Grants, Manifest, Profile, Rollout, credential_allowlist, destinations, networks, peers};
 pub use one_plugin::{Invoked, Measured, OnePlugin};
+#[doc(hidden)]
+pub use one_plugin::{Responses, Run};
 pub use outboxd_egress as egress;
 pub use outboxd_egress::secrets::{Secrets, webhook_signatures};
 pub use outboxd_egress::{BrokerSend, Exchange};

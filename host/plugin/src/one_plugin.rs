@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 use outboxd_base::handler::Handler;
 use outboxd_base::plugins::CallControl;
 use outboxd_brokers::Brokers;
+use outboxd_core::transcript::Transcript;
 use outboxd_core::{Checkpoint, Claim, Draft, Outcome};
-use outboxd_egress::{BrokerScript, BrokerSend, Exchange, Exchanges, Script, ScriptedReply};
+use outboxd_egress::{BrokerScript, BrokerSend, Exchange, Exchanges, Script, ScriptedConfirm, ScriptedReply};
 use serde::Deserialize as _;
 use serde_json::Value;
 
@@ -51,18 +52,41 @@ pub struct Invoked {
     pub memory_bytes: u64,
 }
 
-impl Invoked {
-    fn of(report: Report, exchanges: &Exchanges, script: Option<Arc<Script>>) -> Invoked {
-        Invoked {
+/// Where the responses to a call come from. Replies and confirms have the format of a test case.
+#[derive(Clone, Copy)]
+pub enum Responses<'a> {
+    /// The requests are really sent.
+    Live,
+    InOrder(&'a [Value]),
+    /// Each reply has its request line. A fixed time stops the clock, and seeds the random numbers.
+    Recorded {
+        replies: &'a [(String, Value)],
+        confirms: &'a [Value],
+        fixed_time_ms: Option<u64>,
+    },
+}
+
+/// A call with its full record.
+pub struct Run {
+    pub invoked: Invoked,
+    pub transcript: Transcript,
+    /// The mock targets, which have what they got without redaction.
+    pub script: Option<Arc<Script>>,
+}
+
+impl Run {
+    fn of(report: Report, exchanges: &Exchanges, script: Option<Arc<Script>>) -> Run {
+        let invoked = Invoked {
             outcome: report.verdict.outcome,
             requests: exchanges.take(),
-            sends: script.map_or_else(|| exchanges.take_sends(), |script| script.confirmed()),
+            sends: script.as_ref().map_or_else(|| exchanges.take_sends(), |script| script.confirmed()),
             response_excerpt: report.response_excerpt,
             published: report.published,
             saved: report.saved,
             cpu: report.cpu,
             memory_bytes: report.memory as u64,
-        }
+        };
+        Run { invoked, transcript: report.transcripts.shared, script }
     }
 }
 
@@ -117,31 +141,62 @@ impl OnePlugin {
         checkpoint: Option<Checkpoint>,
         replies: Option<&[Value]>,
     ) -> Result<Invoked, String> {
+        Ok(self.run(claim, checkpoint, replies.map_or(Responses::Live, Responses::InOrder)).await?.invoked)
+    }
+
+    #[doc(hidden)]
+    pub async fn run(
+        &self,
+        claim: &Claim,
+        checkpoint: Option<Checkpoint>,
+        responses: Responses<'_>,
+    ) -> Result<Run, String> {
         let Guest { sandbox, version, .. } = &*self.guest;
-        let (mut gateway, mut script) = (version.code.setup.gateway.clone(), None);
-        if let Some(replies) = replies {
-            let replies: Result<Vec<_>, _> = replies.iter().map(ScriptedReply::deserialize).collect();
-            let replies = replies.map_err(|error| format!("a reply is not valid: {error}"))?;
-            let protocol = |name: &String| Some((name.clone(), self.brokers.get(name)?.options().protocol));
-            let protocols = self.manifest.grants.brokers.keys().filter_map(protocol).collect();
-            let mock = Arc::new(Script::new(&replies, BrokerScript::new(&protocols, &[])));
-            (gateway, script) = (gateway.rehearsal(mock.clone()), Some(mock));
-        }
+        let script = self.script(responses).map_err(|error| format!("a reply is not valid: {error}"))?.map(Arc::new);
+        let own = &version.code.setup.gateway;
+        let gateway = script.clone().map_or_else(|| own.clone(), |script| own.rehearsal(script));
         let exchanges = Arc::new(Exchanges::default());
         let (gateway, control) = (gateway.watched(exchanges.clone()), resumed_from(checkpoint));
         let report = version.code.call(sandbox, Arc::new(claim.clone()), control, Some(gateway)).await?;
-        Ok(Invoked::of(report, &exchanges, script))
+        Ok(Run::of(report, &exchanges, script))
+    }
+
+    fn script(&self, responses: Responses<'_>) -> serde_json::Result<Option<Script>> {
+        let protocol = |name: &String| Some((name.clone(), self.brokers.get(name)?.options().protocol));
+        let protocols = self.manifest.grants.brokers.keys().filter_map(protocol).collect();
+        Ok(match responses {
+            Responses::Live => None,
+            Responses::InOrder(replies) => {
+                let replies: Vec<_> = replies.iter().map(ScriptedReply::deserialize).collect::<Result<_, _>>()?;
+                Some(Script::new(&replies, BrokerScript::new(&protocols, &[])))
+            }
+            Responses::Recorded { replies, confirms, fixed_time_ms } => {
+                let replies =
+                    replies.iter().map(|(line, reply)| Ok((line.clone(), ScriptedReply::deserialize(reply)?)));
+                let confirms: Vec<_> = confirms.iter().map(ScriptedConfirm::deserialize).collect::<Result<_, _>>()?;
+                Some(Script::replaying(
+                    replies.collect::<serde_json::Result<_>>()?,
+                    BrokerScript::new(&protocols, &confirms),
+                    fixed_time_ms,
+                ))
+            }
+        })
     }
 
     /// Calls the batch handler once, without splitting a batch that fails. Returns each message's outcome too.
     pub async fn invoke_batch(&self, claims: Vec<Claim>) -> Result<(Vec<Outcome>, Invoked), String> {
+        self.run_batch(claims).await.map(|(outcomes, run)| (outcomes, run.invoked))
+    }
+
+    #[doc(hidden)]
+    pub async fn run_batch(&self, claims: Vec<Claim>) -> Result<(Vec<Outcome>, Run), String> {
         let Guest { sandbox, version, .. } = &*self.guest;
         let exchanges = Arc::new(Exchanges::default());
         let (gateway, claims) =
             (version.code.setup.gateway.watched(exchanges.clone()), claims.into_iter().map(Arc::new).collect());
         let report = version.code.call_batch(sandbox, claims, CallControl::default(), Some(gateway)).await?;
         let outcomes = report.each.into_iter().map(|judged| judged.verdict.outcome).collect();
-        Ok((outcomes, Invoked::of(report.call, &exchanges, None)))
+        Ok((outcomes, Run::of(report.call, &exchanges, None)))
     }
 
     /// Lists the component's imports and exports, and times its instantiation.

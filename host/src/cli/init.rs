@@ -26,6 +26,7 @@ pub struct InitArgs {
 const PLUGIN: &str = r#"# A plugin: this file names its component, the topics that it handles, and what it may reach.
 component = "builtin:print"            # logs each message and reaches nothing
 topics = ["hello"]                     # "orders.*" takes every topic that begins with "orders."
+record = "full"                        # each attempt keeps its headers, bodies and log lines
 
 # This would send them to a URL instead:
 # component = "builtin:webhook"

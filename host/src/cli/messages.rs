@@ -22,7 +22,7 @@ pub enum MessagesCommand {
     /// Find messages, newest first
     #[command(visible_alias = "ls", aliases = ["search", "find"])]
     List(ListArgs),
-    /// Show one message with its payload, its last 20 attempts, and its copies and follow-ups
+    /// Show one message with its payload, what its last 20 attempts sent, and its recipients and follow-ups
     #[command(aliases = ["get", "view", "describe"])]
     Show {
         /// ID of the message, or its first or last 8 digits
@@ -31,7 +31,7 @@ pub enum MessagesCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Save a message and its target's response as a test case for "outboxd plugin test"
+    /// Save a message and its recorded responses as a test case for "outboxd plugin test"
     Record(RecordArgs),
     /// Correct a dead letter's payload and redrive it
     ///

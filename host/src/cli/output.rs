@@ -180,6 +180,13 @@ fn coloured(text: &str, code: u8) -> String {
     if has_colours() { format!("\x1b[{code}m{text}\x1b[0m") } else { text.into() }
 }
 
+/// Indents the further lines of a body, so that none of them can pass for a line of the command's own.
+pub fn indented(text: &str, spaces: usize) -> String {
+    outboxd_core::safe_text(&text.replace("\r\n", "\n"), 64 << 10)
+        .trim_end()
+        .replace('\n', &format!("\n{:spaces$}", ""))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use anyhow::{Context as _, anyhow};
 use clap::Args;
 use outboxd_admin::operations::filter::IdPart;
+use outboxd_admin::operations::playback::Playback;
 use outboxd_admin::operations::recording::{Recording, Strike};
+use outboxd_base::exact_json::ExactJson;
 use outboxd_core::one_line;
 
 use super::options::Global;
@@ -22,7 +24,7 @@ pub struct RecordArgs {
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
     /// Outcome that the test expects: cancel if the plugin gives up, fault if it crashes or exceeds a limit. The test replays
-    /// the target's last response; for a success it replaces a failed response with 200
+    /// the recorded responses; for a success it replaces the one that failed with 200
     #[arg(long, value_name = "OUTCOME", default_value = "success", value_parser = ["success", "retry", "cancel", "fault"])]
     expect: String,
     /// Replace email addresses, configured secrets and credentials in URLs with placeholders, as well as values of fields
@@ -43,11 +45,18 @@ pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
     let recording = Recording::load(&*store, id).await?.with_context(|| format!("there is no message {id}"))?;
     let strike = Strike { fields: args.strike, usual: args.redact };
     let topic = &recording.message.summary.topic;
+    let mut playback = Playback::load(&*store, id, &recording).await?;
+    if args.expect == "success" && recording.message.summary.state != "delivered" {
+        playback.accept();
+    }
     let (recorded, lacks_body) = match args.response.simulated(&*store).await? {
         Some(mut simulated) => {
             let replies = simulated.replies(&*store, topic).await?;
             let recorded = replies.and_then(|replies| recording.test_case(&args.expect, &replies, &strike));
             (recorded, simulated.lacks_body())
+        }
+        None if !playback.is_empty() => {
+            (recording.test_case(&args.expect, &playback.in_order(), &strike), playback.are_cut.contains(&true))
         }
         None => (
             recording.golden(&args.expect, &strike),
@@ -55,6 +64,9 @@ pub async fn record(global: &Global, args: RecordArgs) -> anyhow::Result<()> {
         ),
     };
     let (test_case, struck) = recorded.map_err(|why| anyhow!("cannot record message {id}: {why}"))?;
+    let has_failed_send = playback.confirms.iter().any(|confirm| confirm.get("error").is_some());
+    let test_case =
+        test_case.merged(has_failed_send.then(|| ExactJson::object([("confirms", ExactJson::of(&playback.confirms))])));
     match &args.output {
         None => output::json(&test_case)?,
         Some(file) => {

@@ -4,11 +4,12 @@ use std::fmt::Write as _;
 
 use anyhow::bail;
 use outboxd_admin::operations::across::Named;
+use outboxd_admin::operations::attempts::{AttemptRecord, FullStory};
 use outboxd_admin::operations::filter::IdPart;
 use outboxd_admin::operations::format::{fate, pretty_json, short_digest, trace_id};
 use outboxd_admin::operations::story::{Children, Story, is_redriven_before, is_replayed_before};
 use outboxd_core::{binary, one_line, safe_text};
-use outboxd_store::{AttemptLog, HistoryEntry, MessageDetail, MessageSummary, TopicStats};
+use outboxd_store::{HistoryEntry, MessageDetail, MessageSummary, TopicStats};
 
 use super::options::Global;
 use super::output::{self, moment, relative, span};
@@ -32,6 +33,7 @@ pub async fn show(global: &Global, id: &IdPart, json: bool) -> anyhow::Result<()
             false => bail!("message {id} was deleted after its delivery; not yet delivered: {}", left.join("; ")),
         }
     };
+    let story = FullStory::load(&*store, id, story).await?;
     if json {
         return output::json(&Named { outbox: found.name, item: story });
     }
@@ -39,16 +41,17 @@ pub async fn show(global: &Global, id: &IdPart, json: bool) -> anyhow::Result<()
         output::line(format!("{:<10} {}", "outbox", found.name));
     }
     // The counts only tell whether the topic is paused, so the message is shown without them if they fail.
-    output::line(render(&story, &store.bounded_stats().await.unwrap_or_default(), &store.attempt_logs(id).await?));
+    output::line(render(&story, &store.bounded_stats().await.unwrap_or_default()));
     Ok(())
 }
 
 /// Formats what a message's own row contains. `topics` tell whether its topic is paused.
 pub fn story(message: &MessageDetail, topics: &[TopicStats]) -> String {
-    render(&Story::of(message.clone()), topics, &[])
+    render(&FullStory { story: Story::of(message.clone()), recipients: None, records: Vec::new() }, topics)
 }
 
-fn render(story: &Story, topics: &[TopicStats], logs: &[AttemptLog]) -> String {
+fn render(full: &FullStory, topics: &[TopicStats]) -> String {
+    let story = &full.story;
     let (message, summary) = (&story.message, &story.message.summary);
     let mut text = String::new();
     let mut line = |name: &str, value: String| {
@@ -64,7 +67,10 @@ fn render(story: &Story, topics: &[TopicStats], logs: &[AttemptLog]) -> String {
     }
     line("state", state(message));
     if matches!(summary.state.as_str(), "dead" | "delivered") {
-        line("end", story.headline());
+        line("end", full.headline());
+    }
+    if let Some(recipients) = &full.recipients {
+        line("recipients", recipients.to_string());
     }
     if let Some(why) = why_it_waits(&message.summary, topics) {
         line("waits", why);
@@ -99,6 +105,10 @@ fn render(story: &Story, topics: &[TopicStats], logs: &[AttemptLog]) -> String {
         }
     }
     related(&story.children).for_each(|(name, message)| line(name, message));
+    let recipients = full.recipients.iter().flat_map(|recipients| &recipients.copies);
+    for copy in recipients.filter(|copy| story.children.copies.iter().all(|listed| listed.id != copy.id)) {
+        line("copy", one_related(copy));
+    }
     if story.children.related_incomplete {
         line("note", "the search for copies and follow-ups reached its limit, so some may be missing".into());
     }
@@ -126,7 +136,11 @@ fn render(story: &Story, topics: &[TopicStats], logs: &[AttemptLog]) -> String {
             text.push_str("\nredriven\n");
         }
         if let Some(entry) = message.history.get(index) {
-            let _ = writeln!(text, "\n{}", attempt(entry, trace_id(message, entry), AttemptLog::of(entry, logs)));
+            let _ = writeln!(
+                text,
+                "\n{}",
+                attempt(entry, trace_id(message, entry), full.records.get(index).unwrap_or(&AttemptRecord::default()))
+            );
         }
     }
     text.truncate(text.trim_end().len());
@@ -178,7 +192,7 @@ fn state(message: &MessageDetail) -> String {
     format!("{}{reason}{when}", summary.state)
 }
 
-fn attempt(entry: &HistoryEntry, trace: Option<&str>, log: Option<&str>) -> String {
+fn attempt(entry: &HistoryEntry, trace: Option<&str>, record: &AttemptRecord) -> String {
     let mut text =
         format!("attempt {:<3} {}  {}, took {}", entry.attempt, moment(entry.at_ms), entry.result, span(entry.took_ms));
     if let Some(reason) = &entry.reason {
@@ -190,17 +204,23 @@ fn attempt(entry: &HistoryEntry, trace: Option<&str>, log: Option<&str>) -> Stri
     if let Some(digest) = &entry.digest {
         let _ = write!(text, ", plugin {}", one_line(&short_digest(digest), 100));
     }
-    let (trace, log) = (trace.map(str::to_owned), log.map(str::to_owned));
-    for (name, value) in [
-        ("error", &entry.error),
-        ("request", &entry.request),
-        ("response", &entry.response),
-        ("log", &log),
-        ("trace", &trace),
-    ] {
-        if let Some(value) = value.as_ref().filter(|value| !value.is_empty()) {
-            let _ = write!(text, "\n    {name}: {}", indented(value, 4000));
+    let mut add = |name: &str, value: Option<&str>| {
+        if let Some(value) = value.filter(|value| !value.is_empty()) {
+            let _ = write!(text, "\n    {name}: {}", output::indented(value, 11));
         }
+    };
+    add("error", entry.error.as_deref());
+    for exchange in &record.exchanges {
+        add(
+            exchange.kind(),
+            Some(&format!("{} -> {} in {} ms", exchange.target(), exchange.result(), exchange.took_ms)),
+        );
+        exchange.details().iter().for_each(|(name, value)| add(name, Some(value)));
     }
+    add("not kept", record.omission().as_deref());
+    add("request", entry.request.as_deref().filter(|_| record.exchanges.is_empty()));
+    add("response", entry.response.as_deref().filter(|_| record.lacks_response()));
+    add("log", record.log.as_deref());
+    add("trace", trace);
     text
 }

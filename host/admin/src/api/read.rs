@@ -12,9 +12,9 @@ use super::document::Filters;
 use super::responses::{Broker, FailedAttempt};
 use crate::error::Problem;
 use crate::fleet::OutboxStatus;
+use crate::operations::attempts::FullStory;
 use crate::operations::causes::Causes;
 use crate::operations::events::Event;
-use crate::operations::story::Story;
 use crate::operations::traffic::Traffic;
 use crate::operations::{filter, find};
 use crate::query::{Fields, KeysQuery, parse_id};
@@ -185,12 +185,12 @@ pub async fn search_messages(
     path = "/messages/{id}",
     tag = "messages",
     params(("id" = String, Path, description = "The full ID.")),
-    responses((status = OK, description = "The message with its payload, headers, attempts, checkpoint and related messages.", body = Story)),
+    responses((status = OK, description = "The message with its payload, headers, attempts, checkpoint and related messages.", body = FullStory)),
 )]
 pub async fn get_message(
     State(admin): State<Admin>,
     id: Result<Path<String>, PathRejection>,
-) -> Result<Json<Story>, Problem> {
+) -> Result<Json<FullStory>, Problem> {
     let Path(id) = id?;
     let message = admin.story(parse_id(&id)?).await?;
     message.map(Json).ok_or_else(|| Problem::NotFound(format!("there is no message {id}")))

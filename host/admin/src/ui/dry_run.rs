@@ -14,7 +14,7 @@ use super::frame::{Page, Shown};
 use super::layout::{hidden, link_with, text};
 use crate::Admin;
 use crate::error::Problem;
-use crate::operations::dry_run::{Answers, Tried, choose, summary, try_one};
+use crate::operations::dry_run::{Answers, DryRun, choose, summary, try_with_record};
 use crate::operations::filter::Terms;
 use crate::operations::format::short_id;
 use crate::operations::responses::{Body, Sample, Simulated};
@@ -48,10 +48,12 @@ pub async fn run(State(admin): State<Admin>, Submitted { fields, .. }: Submitted
     let loaded = admin.candidates.load(file).await;
     let (_turn, plugin) = loaded.map_err(|why| Problem::BadRequest(format!("cannot try {file:?}: {why}")))?;
     let ids = choose(&*admin.store, &plugin, query, MESSAGES_MAX + 1).await?;
-    let (started, mut tried) = (Instant::now(), Vec::new());
-    while tried.len() < ids.len().min(MESSAGES_MAX) && started.elapsed() < TIME_MAX {
-        tried.push(try_one(&*admin.store, &plugin, ids[tried.len()], &mut answers).await?);
+    let started = Instant::now();
+    let mut runs = Vec::new();
+    while runs.len() < ids.len().min(MESSAGES_MAX) && started.elapsed() < TIME_MAX {
+        runs.push(try_with_record(&*admin.store, &plugin, ids[runs.len()], &mut answers).await?);
     }
+    let tried = Vec::from_iter(runs.iter().map(|run| run.tried.clone()));
     let serves = (admin.plugins)().iter().any(|serving| serving.digest.as_ref() == Some(&plugin.digest));
     // The dry run says nothing about other topics.
     let topics: BTreeSet<&str> = tried.iter().map(|tried| tried.topic.as_str()).collect();
@@ -69,7 +71,7 @@ pub async fn run(State(admin): State<Admin>, Submitted { fields, .. }: Submitted
             @if !serves { p.caveat { "This version is not deployed yet. Move it into the plugins folder of each relay before you redrive." } }
             @if let Some(sample) = sample { (offer(sample)) }
             @if tried.len() < ids.len() { p.caveat { "More messages match. " code { "outboxd plugin try" } " tries any number." } }
-            ul.rows.panel { @for tried in &tried { (row(tried)) } }
+            ul.rows.panel { @for run in &runs { (row(run)) } }
         }
     };
     Ok(page(&admin, &fields, results).await)
@@ -146,12 +148,13 @@ async fn page(admin: &Admin, fields: &Fields, results: Markup) -> Page {
     Page::new("Try a plugin", body)
 }
 
-fn row(tried: &Tried) -> Markup {
+fn row(run: &DryRun) -> Markup {
+    let tried = &run.tried;
     html! {
         li { div {
             a.title href=(url(format!("/messages/{}", tried.id))) { (text(&tried.topic, 200)) " " code { (short_id(&tried.id)) } } " "
             span.tag.good[tried.is_delivered()].bad[!tried.is_delivered()] { (tried.told()) }
-            dl.facts { @for (name, value) in tried.details() { dt { (name) } dd { code { (text(value, 500)) } } } }
+            dl.facts { @for (name, value) in run.details() { dt { (name) } dd { code.lines { (text(&value, 16 << 10)) } } } }
         } }
     }
 }

@@ -62,6 +62,11 @@ pub fn link(path: &str, query: &[(&str, Option<&str>)]) -> String {
     link
 }
 
+/// Shows an entry of a list of facts, if it has a value.
+pub fn optional(name: &str, value: Option<&str>) -> Markup {
+    html! { @if let Some(value) = value { dt { (name) } dd { code.error[name == "error"] { (text(value, 8 << 10)) } } } }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,18 +5,18 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
-use outboxd_base::times::span;
-use outboxd_core::{HISTORY_ENTRIES_MAX, MessageId, binary};
-use outboxd_store::{AttemptLog, HistoryEntry, MessageDetail, MessageSummary};
+
+use outboxd_core::{MessageId, binary};
+use outboxd_store::MessageSummary;
 
 use super::context::{csrf_field, url};
 use super::frame::{Page, ProblemPage};
-use super::layout::{hidden, link, moment, state, text};
-use super::{related, waits};
+use super::layout::{hidden, link, moment, optional, state, text};
+use super::{attempts, recipients, related, waits};
 use crate::Admin;
 use crate::error::Problem;
-use crate::operations::format::{number, pretty_json, sentence, short_digest, short_id, trace_id};
-use crate::operations::story::{Children, Story, is_redriven_before, is_replayed_before};
+use crate::operations::format::{number, pretty_json, sentence, short_id};
+use crate::operations::story::{Children, Story};
 use crate::query::parse_id;
 
 /// Most bytes of an indented payload or checkpoint.
@@ -29,28 +29,40 @@ pub async fn show(
     id: Result<Path<String>, PathRejection>,
 ) -> Result<Response, ProblemPage> {
     let id = parse_id(&id?.0)?;
-    let Some(story) = admin.story(id).await? else { return deleted(&admin, id).await };
+    let Some(full) = admin.story(id).await? else { return deleted(&admin, id).await };
+    let story = &full.story;
     let (message, summary) = (&story.message, &story.message.summary);
     // Each refresh searches for related messages, so a page that can no longer change is left alone.
-    let mut all = story.children.copies.iter().chain(&story.children.follow_ups).chain([summary]);
+    let mut all = full
+        .recipients
+        .iter()
+        .flat_map(|recipients| &recipients.copies)
+        .chain(&story.children.copies)
+        .chain(&story.children.follow_ups)
+        .chain([summary]);
     let is_live = all.any(|message| message.state != "delivered");
-    let logs = admin.store.attempt_logs(id).await?;
+    let (progress, children) = match &full.recipients {
+        Some(recipients) => (related::progress(recipients), recipients::list(&admin, recipients).await?),
+        None => (state(&summary.state), related::children(&story.children)),
+    };
     let waits = waits::of(&admin, id, message).await?;
     let body = html! {
         div.head {
             h1 { (text(&summary.topic, 200)) " " code { (short_id(&summary.id)) } }
             (actions(summary))
         }
-        p #live-state data-live[is_live] { (state(&summary.state)) " " (sentence(&story.headline())) "." }
+        p #live-state data-live[is_live] { (progress) " " (sentence(&full.headline())) "." }
         div #live-waits data-live[is_live] { (waits) }
         div.split.even {
-            section #live-facts .panel.pad data-live[is_live] aria-label="Details" { (facts(&story)) }
-            section #live-content .panel.pad data-live[is_live] aria-label="Content" { (content(&story)) }
+            section #live-facts .panel.pad data-live[is_live] aria-label="Details" { (facts(story)) }
+            section #live-content .panel.pad data-live[is_live] aria-label="Content" { (content(story)) }
         }
-        div #live-related data-live[is_live] { (related::parents(&story)) (related::children(&story.children)) }
-        h2 { "Attempts, newest first" }
-        div #live-attempts .panel data-live[is_live] { (attempts(message, &logs)) }
-        p.hint { "To save this message as a test case, run " code { "outboxd messages record " (summary.id) " --redact" } }
+        div #live-related data-live[is_live] { (related::parents(story)) (children) }
+        h2 { @if full.recipients.is_some() { "Routing" } @else { "Attempts, newest first" } }
+        div #live-attempts .panel data-live[is_live] { (attempts::list(message, &full.records)) }
+        @if full.recipients.is_none() {
+            p.hint { "To save this message as a test case, run " code { "outboxd messages record " (summary.id) " --redact" } }
+        }
     };
     Ok(Page::new("Message", body).into_response())
 }
@@ -90,10 +102,6 @@ fn actions(summary: &MessageSummary) -> Markup {
             }
         }
     }
-}
-
-fn optional(name: &str, value: Option<&str>) -> Markup {
-    html! { @if let Some(value) = value { dt { (name) } dd { code.error[name == "error"] { (text(value, 8 << 10)) } } } }
 }
 
 fn facts(story: &Story) -> Markup {
@@ -149,44 +157,6 @@ fn content(story: &Story) -> Markup {
                     dd { code { (text(value.as_str().unwrap_or(&value.to_string()), 2000)) } }
                 }
             }
-        }
-    }
-}
-
-fn attempts(message: &MessageDetail, logs: &[AttemptLog]) -> Markup {
-    let history = &message.history;
-    html! {
-        ol.rows {
-            @for index in (0..=history.len()).rev() {
-                @if let Some(entry) = history.get(index) { (attempt(entry, trace_id(message, entry), AttemptLog::of(entry, logs))) }
-                @if is_redriven_before(message, index) { li.redrive { "Redriven" } }
-                @if is_replayed_before(message, index) { li.redrive { "Replayed" } }
-            }
-        }
-        @if history.is_empty() { p.empty { "No attempts yet." } }
-        @if history.len() >= HISTORY_ENTRIES_MAX { p.empty { "Earlier attempts are not kept." } }
-    }
-}
-
-fn attempt(entry: &HistoryEntry, trace: Option<&str>, log: Option<&str>) -> Markup {
-    let response =
-        entry.http_status.map(|status| format!("{status} {}", entry.response.as_deref().unwrap_or_default()));
-    let version = entry.digest.as_deref().map(short_digest);
-    html! {
-        li {
-            div {
-                b { "Attempt " (entry.attempt) } " " (state(&entry.result)) " "
-                span.hint { "took " (span(entry.took_ms)) @if let Some(reason) = &entry.reason { " · reason " (text(reason, 100)) } }
-                dl.facts {
-                    (optional("request", entry.request.as_deref()))
-                    (optional("response", if entry.unanswered { Some("none") } else { response.as_deref() }))
-                    (optional("error", entry.error.as_deref()))
-                    @if let Some(log) = log { dt { "log" } dd { pre { (text(log, 4000)) } } }
-                    (optional("plugin version", version.as_deref()))
-                    (optional("trace", trace))
-                }
-            }
-            div.side { (moment(entry.at_ms)) }
         }
     }
 }

@@ -2,6 +2,7 @@
 //! clicks. Templates escape all text, and get their URLs and hidden fields from the `context`. Forms respond with a
 //! redirect, so that a reload does not repeat an action.
 
+mod attempts;
 mod audit_log;
 mod brokers;
 mod chart;
@@ -23,6 +24,7 @@ mod notice;
 mod orphans;
 mod overview;
 mod plugins;
+mod recipients;
 mod related;
 mod repair;
 mod replay;

@@ -94,6 +94,12 @@ fn range_in(text: &str, part: &str) -> Range<usize> {
     start..start + part.len()
 }
 
+/// Returns the signatures of the JSON Web Tokens in a text. The host signs them for plugins, and whoever has one can use it.
+pub(super) fn jwt_signatures(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(|char: char| !char.is_ascii_alphanumeric() && !"-_.".contains(char));
+    words.filter(|word| word.starts_with("eyJ")).filter_map(|token| token.split('.').nth(2))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -80,6 +80,18 @@ impl Redactor {
         }
     }
 
+    /// Also redacts what a body or a header gives away by its own form: fields such as `password`, and tokens.
+    #[doc(hidden)]
+    pub fn redact_content(&self, text: &str) -> String {
+        let State { settings, watched, values, parameters, message_id, .. } = &mut *self.0.lock();
+        let id = message_id.map(|id| id.to_string());
+        let in_urls = patterns::urls(text).flat_map(url_credentials);
+        let found = patterns::credential_fields(text).chain(patterns::jwt_signatures(text)).chain(in_urls);
+        let found = Values::of(found.filter(|value| id.as_ref().is_none_or(|id| !value.starts_with(id))));
+        let values = values.get_or_insert_with(|| Values::of(&*watched));
+        mask::with(text, &[settings, values, &found], parameters).into_owned()
+    }
+
     pub fn redact(&self, text: &str) -> String {
         let State { settings, watched, values, parameters, .. } = &mut *self.0.lock();
         let values = values.get_or_insert_with(|| Values::of(&*watched));

@@ -21,6 +21,7 @@ use super::error::EgressError;
 use super::gateway::{Gateway, Transport};
 use super::last_response::LastResponse;
 use super::limits::Limits;
+use super::recorder::Recorder;
 use super::target_health::TargetStatus;
 use crate::guard::destination::Destination;
 use crate::http::placeholders::literal;
@@ -71,6 +72,7 @@ pub struct Shared {
     /// Counts those of them that their target rejected as invalid.
     pub(crate) rejected: AtomicU32,
     pub(crate) last_response: LastResponse,
+    pub(super) recorder: Mutex<Recorder>,
     pub(crate) target_status: Arc<Mutex<TargetStatus>>,
 }
 
@@ -119,6 +121,7 @@ impl CallEgress {
             effects: AtomicU32::new(0),
             rejected: AtomicU32::new(0),
             last_response: LastResponse::default(),
+            recorder: Mutex::default(),
             target_status: Arc::default(),
         }))
     }
@@ -129,7 +132,7 @@ impl CallEgress {
     }
 
     /// Returns the messages of the call.
-    pub(crate) fn messages(&self) -> impl Iterator<Item = &Message> {
+    pub(crate) fn messages(&self) -> impl ExactSizeIterator<Item = &Message> {
         let claims = self.batch.get().map_or(self.claim.as_slice(), |batch| &batch[..]);
         claims.iter().map(|claim| &claim.message)
     }

@@ -2,23 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use http::Method;
-use outboxd_base::redact::Redactor;
 use outboxd_brokers::{Outgoing, SendError};
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use super::last_response::shown_request;
-
-/// The most exchanges that are recorded per call. Later ones are dropped.
-const EXCHANGES_MAX: usize = 100;
+use super::recorder::EXCHANGES_MAX;
+use super::request_record::Record;
 
 /// The exchanges of one call, in their order.
 #[derive(Default)]
 pub struct Exchanges {
-    requests: Mutex<Vec<Exchange>>,
+    requests: Mutex<Vec<Arc<Record>>>,
     sends: Mutex<Vec<BrokerSend>>,
 }
 
@@ -52,20 +48,10 @@ pub struct BrokerSend {
 }
 
 impl Exchanges {
-    /// Records a request before it is sent, because the call may end before the response arrives.
-    pub(crate) fn begin(self: &Arc<Self>, method: &Method, url: &str, redactor: &Redactor) -> PendingExchange {
-        let mut listed = self.requests.lock();
-        let index = listed.len();
-        if index < EXCHANGES_MAX {
-            let (line, method, url) = (shown_request(method, url, redactor), method.to_string(), redactor.redact(url));
-            listed.push(Exchange { method, url, line, answer: "no answer".into(), ms: 0 });
-        }
-        PendingExchange {
-            exchanges: self.clone(),
-            redactor: redactor.clone(),
-            index,
-            started: Instant::now(),
-            answer: None,
+    pub(super) fn add(&self, record: &Arc<Record>) {
+        let mut requests = self.requests.lock();
+        if requests.len() < EXCHANGES_MAX {
+            requests.push(record.clone());
         }
     }
 
@@ -88,33 +74,24 @@ impl Exchanges {
     }
 
     pub fn take(&self) -> Vec<Exchange> {
-        std::mem::take(&mut *self.requests.lock())
+        self.requests.lock().drain(..).map(|record| Exchange::of(&record)).collect()
     }
 }
 
-/// A recorded request that is still in flight. If this is dropped, the list shows "no answer".
-pub(crate) struct PendingExchange {
-    exchanges: Arc<Exchanges>,
-    redactor: Redactor,
-    index: usize,
-    started: Instant,
-    answer: Option<String>,
-}
-
-impl PendingExchange {
-    pub(crate) fn end(mut self, answer: impl ToString) {
-        self.answer = Some(self.redactor.redact(&answer.to_string()));
-    }
-}
-
-impl Drop for PendingExchange {
-    fn drop(&mut self) {
-        // There is no entry past the first hundred, or after the list was taken.
-        if let Some(exchange) = self.exchanges.requests.lock().get_mut(self.index) {
-            exchange.ms = self.started.elapsed().as_millis() as u64;
-            if let Some(answer) = self.answer.take() {
-                exchange.answer = answer;
-            }
+impl Exchange {
+    fn of(record: &Record) -> Exchange {
+        let answer = match record.result() {
+            None => "no answer".into(),
+            Some(Ok(None)) => "allowed".into(),
+            Some(Ok(Some(status))) => status.to_string(),
+            Some(Err(error)) => record.redactor.redact(&error.to_string()),
+        };
+        Exchange {
+            method: record.method.to_string(),
+            url: record.redactor.redact(&record.url),
+            line: record.line(),
+            answer,
+            ms: record.ms(),
         }
     }
 }

@@ -7,6 +7,7 @@ use outboxd_base::redact::{Values, settings_credentials};
 use outboxd_brokers::Brokers;
 
 use super::exchanges::Exchanges;
+use super::request_record::Lines;
 use crate::credentials::Credentials;
 use crate::guard::policy::EgressPolicy;
 use crate::http::certificate_pools::CertificatePools;
@@ -35,6 +36,9 @@ pub struct Gateway {
     pub(crate) brokers: Brokers,
     /// Records the exchanges, if recording is enabled.
     pub(crate) exchanges: Option<Arc<Exchanges>>,
+    /// Records have headers and bodies.
+    pub(crate) records_in_full: bool,
+    pub(crate) lines: Arc<Lines>,
 }
 
 /// Carries requests to their targets.
@@ -77,6 +81,8 @@ impl Gateway {
             endpoint_signature: None,
             brokers,
             exchanges: None,
+            records_in_full: false,
+            lines: Arc::default(),
         })
     }
 
@@ -88,6 +94,18 @@ impl Gateway {
 
     /// Returns a gateway with the same grant that records every exchange.
     pub fn watched(&self, exchanges: Arc<Exchanges>) -> Arc<Self> {
-        Arc::new(Gateway { exchanges: Some(exchanges), ..self.clone() })
+        Arc::new(Gateway { exchanges: Some(exchanges), records_in_full: true, ..self.clone() })
+    }
+
+    /// Returns a gateway whose records have headers and bodies.
+    #[doc(hidden)]
+    pub fn with_full_records(&self) -> Arc<Self> {
+        Arc::new(Gateway { records_in_full: true, ..self.clone() })
+    }
+
+    /// Returns the time at which a comparison stops the guest's clock. Milliseconds since the epoch.
+    #[doc(hidden)]
+    pub fn fixed_time_ms(&self) -> Option<u64> {
+        if let Transport::Script(script) = &self.transport { script.fixed_time_ms } else { None }
     }
 }

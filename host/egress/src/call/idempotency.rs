@@ -38,18 +38,14 @@ impl SentKeys {
         url: &impl ToString,
         mut headers: impl Iterator<Item = (&'a str, &'a [u8])>,
     ) {
-        let is_key = |name: &str| {
-            ["idempotency-key", "x-idempotency-key", "paypal-request-id"]
-                .iter()
-                .any(|key| name.eq_ignore_ascii_case(key))
-        };
         if matches!(method, "GET" | "HEAD" | "OPTIONS") || self.sent.len() >= REQUESTS_MAX {
             return;
         }
-        let Some(first) = headers.find(|(name, _)| is_key(name)) else { return };
+        let Some(first) = headers.find(|(name, _)| is_idempotency_header(name)) else { return };
         // An SDK may add its default key next to a vendor's own header.
-        let key =
-            headers.filter(|(name, _)| is_key(name)).fold(hash(first.1), |key, (_, value)| key ^ hash((1, value)));
+        let key = headers
+            .filter(|(name, _)| is_idempotency_header(name))
+            .fold(hash(first.1), |key, (_, value)| key ^ hash((1, value)));
         let url = url.to_string();
         let line = [method, " ", &url[..url.floor_char_boundary(1 << 10)]].concat();
         self.sent.push((Fingerprint { request: hash((self.step, method, url)), key }, line));
@@ -85,6 +81,10 @@ impl SentKeys {
             request_line(method, url)
         ))
     }
+}
+
+pub fn is_idempotency_header(name: &str) -> bool {
+    ["idempotency-key", "x-idempotency-key", "paypal-request-id"].iter().any(|key| name.eq_ignore_ascii_case(key))
 }
 
 fn hash(value: impl Hash) -> u64 {

@@ -1,17 +1,12 @@
 //! Records a call's last request together with the response to that very request.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use http::header::LOCATION;
-use http::{HeaderMap, Method};
-use outboxd_base::redact::Redactor;
-use outboxd_core::{Clues, request_line};
+use outboxd_core::Clues;
 use parking_lot::Mutex;
 
 use super::error::EgressError;
-
-/// The record keeps this much of the start of a response. Bytes.
-const EXCERPT_BYTES_MAX: usize = 1 << 10;
+use super::request_record::Record;
 
 /// What a customer is shown for a request that was still waiting when the call ended.
 const TIMED_OUT: &str = "No response: the request timed out";
@@ -24,35 +19,13 @@ pub(crate) struct LastResponse {
     to_endpoint: Mutex<Option<Arc<Record>>>,
 }
 
-/// One request, and the status and the start of its response.
-#[derive(Default)]
-pub(crate) struct Record {
-    method: Method,
-    /// The URL as the guest wrote it, with placeholders for secrets.
-    url: String,
-    response: Mutex<(Option<u16>, Vec<u8>)>,
-    /// The redacted `Location` of a redirect.
-    location: OnceLock<String>,
-    /// Why there is no response, in words that name nothing internal.
-    failure: OnceLock<&'static str>,
-    redactor: Redactor,
-}
-
 impl LastResponse {
-    pub(crate) fn ask(&self, method: &Method, url: &str, redactor: &Redactor) -> Arc<Record> {
-        let (method, url, redactor) = (method.clone(), url.into(), redactor.clone());
-        let record = Arc::new(Record { method, url, redactor, ..Record::default() });
+    pub(crate) fn set(&self, record: &Arc<Record>) {
         *self.last.lock() = Some(record.clone());
-        record
     }
 
     pub(crate) fn mark_as_to_endpoint(&self, record: &Arc<Record>) {
         *self.to_endpoint.lock() = Some(record.clone());
-    }
-
-    pub(crate) fn begin(&self, record: &Arc<Record>, status: u16) {
-        record.response.lock().0 = Some(status);
-        *self.last.lock() = Some(record.clone());
     }
 
     /// The last request, or the one to the endpoint if that failed, for the history of a failed attempt. A request that the
@@ -61,7 +34,7 @@ impl LastResponse {
         let to_endpoint = self.to_endpoint.lock().clone();
         let was_accepted = to_endpoint.as_ref().is_some_and(|record| matches!(record.status(), Some(200..300)));
         let record = to_endpoint.filter(|_| !was_accepted).or_else(|| self.last.lock().clone())?;
-        let request = Some(shown_request(&record.method, &record.url, &record.redactor));
+        let request = Some(record.line());
         let unanswered = record.status().is_none() && !was_refused && !was_accepted;
         Some(Box::new(Clues { request, unanswered, trace_id: None }))
     }
@@ -81,70 +54,50 @@ impl LastResponse {
         match &*self.to_endpoint.lock() {
             None => (None, None),
             Some(record) if record.status().is_some() => record.shown(),
-            Some(record) => (None, Some(record.failure.get().copied().unwrap_or(TIMED_OUT).into())),
+            Some(record) => (
+                None,
+                Some(record.result().and_then(|result| result.as_ref().err()).map_or(TIMED_OUT, for_customer).into()),
+            ),
         }
     }
 }
 
-impl Record {
-    fn status(&self) -> Option<u16> {
-        self.response.lock().0
+/// Says why there is no response, in words that name nothing internal.
+fn for_customer(error: &EgressError) -> &'static str {
+    use EgressError::*;
+    match error {
+        // Telling these two apart would reveal which internal names exist.
+        Denied(_) | Dns(_) => "No response: the host does not exist or is not allowed",
+        Connect(_) | ConnectTimeout => "No response: could not connect",
+        Tls(_) => "No response: the TLS handshake failed",
+        Certificate(_) => "No response: the TLS certificate is invalid or not trusted",
+        FirstByteTimeout | BetweenBytesTimeout | Timeout => TIMED_OUT,
+        Closed(_) | UploadCut(_) => "No response: the connection was closed",
+        Protocol(_) => "No response: the server did not send valid HTTP",
+        _ => "No response: the request could not be sent",
     }
-
-    fn shown(&self) -> (Option<u16>, Option<String>) {
-        let (status, excerpt) = &*self.response.lock();
-        let redacted = || self.redactor.redact(&String::from_utf8_lossy(excerpt));
-        (*status, (!excerpt.is_empty()).then(|| outboxd_core::safe_text(&redacted(), EXCERPT_BYTES_MAX)))
-    }
-
-    pub(crate) fn fail(&self, error: &EgressError) {
-        use EgressError::*;
-        self.failure.get_or_init(|| match error {
-            // Telling these two apart would reveal which internal names exist.
-            Denied(_) | Dns(_) => "No response: the host does not exist or is not allowed",
-            Connect(_) | ConnectTimeout => "No response: could not connect",
-            Tls(_) => "No response: the TLS handshake failed",
-            Certificate(_) => "No response: the TLS certificate is invalid or not trusted",
-            FirstByteTimeout | BetweenBytesTimeout | Timeout => TIMED_OUT,
-            Closed(_) | UploadCut(_) => "No response: the connection was closed",
-            Protocol(_) => "No response: the server did not send valid HTTP",
-            _ => "No response: the request could not be sent",
-        });
-    }
-
-    /// Keeps `Location` masked like the URL of a request, since it often repeats that URL or adds a login token.
-    pub(crate) fn keep_location(&self, headers: &HeaderMap) {
-        let Some(location) = headers.get(LOCATION).filter(|location| !location.is_empty()) else { return };
-        let location = self.redactor.redact(&String::from_utf8_lossy(location.as_bytes()));
-        let (slashes, url) = location.split_at(if location.starts_with("//") { 2 } else { 0 });
-        self.location.set(format!("{slashes}{}", request_line("", url).trim_start())).ok();
-    }
-
-    pub(crate) fn keep(&self, data: &[u8]) {
-        let (_, excerpt) = &mut *self.response.lock();
-        let room = EXCERPT_BYTES_MAX.saturating_sub(excerpt.len());
-        if excerpt.is_empty() {
-            self.redactor.watch_response(data);
-        } else if room > 0 {
-            // A token may span two chunks.
-            self.redactor.watch_response(&[excerpt, data].concat());
-        }
-        excerpt.extend_from_slice(&data[..data.len().min(room)]);
-    }
-}
-
-/// Formats a request as a message's history shows it.
-pub(crate) fn shown_request(method: &Method, url: &str, redactor: &Redactor) -> String {
-    let line = request_line(method.as_str(), url);
-    // Failures are grouped by host, so it stays even if a credential happens to contain its name.
-    let host = line.find("://").map(|at| at + 3);
-    let path = host.map_or(0, |host| line[host..].find(['/', '?']).map_or(line.len(), |at| host + at));
-    format!("{}{}", &line[..path], redactor.redact(&line[path..]))
 }
 
 #[cfg(test)]
 mod tests {
+    use http::header::LOCATION;
+    use http::{HeaderMap, Method, StatusCode};
+    use outboxd_base::redact::Redactor;
+
     use super::*;
+
+    impl LastResponse {
+        fn ask(&self, method: &Method, url: &str, redactor: &Redactor) -> Arc<Record> {
+            let record = Arc::new(Record::new(method, url, redactor, None));
+            self.set(&record);
+            record
+        }
+
+        fn begin(&self, record: &Arc<Record>, status: u16) {
+            record.keep_head(status.try_into().unwrap(), &HeaderMap::new());
+            self.set(record);
+        }
+    }
 
     #[test]
     fn a_redirect_is_shown_without_credentials_until_the_next_request() {
@@ -159,7 +112,7 @@ mod tests {
             let record = last.ask(&Method::POST, "https://a.example/hook", &redactor);
             assert_eq!(last.redirect(), None);
 
-            record.keep_location(&HeaderMap::from_iter([(LOCATION, location.parse().unwrap())]));
+            record.keep_head(StatusCode::FOUND, &HeaderMap::from_iter([(LOCATION, location.parse().unwrap())]));
 
             assert_eq!(last.redirect(), Some(format!("redirected to {shown}")));
         }

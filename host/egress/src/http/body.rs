@@ -16,7 +16,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::call::error::EgressError;
-use crate::call::last_response::Record;
+use crate::call::request_record::Record;
 use crate::call::target_health::{Awaited, TargetStatus};
 
 /// An outgoing request body.
@@ -92,6 +92,9 @@ impl ResponseBody {
         waits: BodyWaits,
         in_flight: OwnedSemaphorePermit,
     ) -> Self {
+        if body.is_end_stream() {
+            record.end_response();
+        }
         ResponseBody {
             body,
             left,
@@ -117,7 +120,10 @@ impl ResponseBody {
             };
             (self.due, self.timer) = (self.waits.next(), None);
             match frame {
-                None => return Poll::Ready(None),
+                None => {
+                    self.record.end_response();
+                    return Poll::Ready(None);
+                }
                 Some(Err(error)) => return Poll::Ready(Some(Err(error))),
                 Some(Ok(frame)) => {
                     let mut data = match frame.into_data() {
@@ -132,6 +138,9 @@ impl ResponseBody {
                         continue;
                     }
                     self.record.keep(&data);
+                    if self.body.is_end_stream() && !self.is_spent {
+                        self.record.end_response();
+                    }
                     return Poll::Ready(Some(Ok(Frame::data(data))));
                 }
             }
@@ -180,7 +189,7 @@ mod tests {
         let mut body = ResponseBody::new(
             StreamBody::new(frames).boxed_unsync(),
             Arc::new(AtomicU64::new(100)),
-            Arc::default(),
+            Arc::new(Record::new(&http::Method::GET, "", &Default::default(), None)),
             target_status.clone(),
             BodyWaits { between_bytes: Duration::from_secs(10), until: None },
             Arc::new(Semaphore::new(1)).acquire_owned().await.unwrap(),

@@ -22,6 +22,7 @@ pub(crate) mod pool;
 pub(crate) mod progress;
 pub(crate) mod proxy;
 pub(crate) mod receipt;
+mod recorded_body;
 pub(crate) mod resend;
 pub(crate) mod round_trip;
 pub(crate) mod send;

@@ -18,28 +18,27 @@ use super::body::{RequestBody, ResponseBody};
 use super::endpoint::ToEndpoint;
 use super::placeholders::{self, Piece};
 use super::receipt::is_receipt;
+use super::recorded_body::recorded;
 use super::timeouts::Waits;
 use super::unfilled::{Buffered, Place};
 use super::url::Url;
 use crate::call::blame::Asked;
 use crate::call::budget::CallEgress;
 use crate::call::error::EgressError;
-use crate::call::exchanges::PendingExchange;
 use crate::call::gateway::Transport;
-use crate::call::last_response::Record;
+use crate::call::request_record::Record;
 use crate::call::target_health::{Awaited, Signal};
 use crate::guard::credentials;
 use crate::guard::destination::Destination;
 use crate::guard::policy;
-use crate::mock::http::WrittenUrl;
+use crate::mock::http::{RequestLine, WrittenUrl};
 
 /// A request that passed the guard and may be sent.
 pub struct Ticket {
     destination: Destination,
     request: Request<()>,
     in_flight: OwnedSemaphorePermit,
-    listed: Option<PendingExchange>,
-    record: Arc<Record>,
+    pub(super) record: Arc<Record>,
 }
 
 impl Ticket {
@@ -54,7 +53,6 @@ impl Ticket {
     /// Abandons the request.
     pub(crate) fn end(self, error: &EgressError) {
         self.record.fail(error);
-        end(self.listed, error);
     }
 }
 
@@ -67,11 +65,11 @@ impl CallEgress {
         let endpoint =
             self.recipient.as_ref().filter(|_| is_for_endpoint).inspect(|endpoint| self.watch_endpoint(endpoint));
         let shown = endpoint.map_or(&url.written, |endpoint| &endpoint.url);
-        let record = self.last_response.ask(&method, shown, &self.redactor);
+        let record = self.record_request(&method, shown, Some(&headers), endpoint.is_some());
+        self.last_response.set(&record);
         if endpoint.is_some() {
             self.last_response.mark_as_to_endpoint(&record);
         }
-        let listed = self.gateway.exchanges.as_ref().map(|exchanges| exchanges.begin(&method, shown, &self.redactor));
         let admitted = match is_for_endpoint {
             true => self.try_admit_to_endpoint(method, url, headers),
             false => self.try_admit(method, url, headers),
@@ -80,11 +78,13 @@ impl CallEgress {
             Ok((destination, mut request, in_flight)) => {
                 let user_agent = HeaderValue::from_static(concat!("outboxd/", env!("CARGO_PKG_VERSION")));
                 request.headers_mut().entry(USER_AGENT).or_insert(user_agent);
-                Ok(Ticket { destination, request, in_flight, listed, record })
+                if let Transport::Script(_) = self.gateway.transport {
+                    request.extensions_mut().insert(RequestLine(record.line()));
+                }
+                Ok(Ticket { destination, request, in_flight, record })
             }
             Err(error) => {
                 record.fail(&error);
-                end(listed, &error);
                 Err(error)
             }
         }
@@ -245,7 +245,7 @@ impl CallEgress {
         body: RequestBody,
         waits: Waits,
     ) -> Result<Response<ResponseBody>, EgressError> {
-        let Ticket { destination, request, in_flight, listed, record } = ticket;
+        let Ticket { destination, request, in_flight, record } = ticket;
         let started = Instant::now();
         let method = request.method().clone();
         let endpoint = request.extensions().get::<ToEndpoint>().cloned();
@@ -256,6 +256,7 @@ impl CallEgress {
             None => pacing::Destination::new(target, credential, request.uri().path(), key),
         };
         let turn = self.take_turn(paced_as, !method.is_safe(), waits.until).await;
+        let body = if record.lacks_body() { recorded(body, &record, self.claim.clone()) } else { body };
         let awaited = Awaited::new(&self.target_status);
         let sent = self.round_trip(&destination, request.map(|()| body), waits).await;
         let is_unauthorized = match &sent {
@@ -274,7 +275,6 @@ impl CallEgress {
                 let is_invalid = matches!(status, 400 | 413 | 415 | 422) && !method.is_safe();
                 self.rejected.fetch_add(is_invalid.into(), Ordering::Relaxed);
                 awaited.end(signal);
-                end(listed, response.status());
                 debug!(%method, %destination, status, ms = started.elapsed().as_millis() as u64, "{method} {destination} responded {status}");
             }
             Err(error) => {
@@ -285,7 +285,6 @@ impl CallEgress {
                 awaited.end(Target::Unseen);
                 self.end_turn(turn, Reply::Other);
                 record.fail(error);
-                end(listed, error);
                 debug!(%method, %destination, "{method} {destination} got no response: {error}");
             }
         }
@@ -293,10 +292,8 @@ impl CallEgress {
         if self.may_have_placeholders() {
             response.headers().values().for_each(|value| self.note_received(value.as_bytes()));
         }
-        self.last_response.begin(&record, response.status().as_u16());
-        if response.status().is_redirection() {
-            record.keep_location(response.headers());
-        }
+        record.keep_head(response.status(), response.headers());
+        self.last_response.set(&record);
         let waits = waits.of_body(is_receipt(&method, response.status()));
         let left = self.download_left.clone();
         let target_status = self.target_status.clone();
@@ -315,12 +312,5 @@ impl CallEgress {
         }
         let grant = credentials::choose(&self.gateway.policy.credentials, to, path);
         (Dependency::origin(to), grant.map(|grant| Dependency::credential(&grant.name)))
-    }
-}
-
-/// Completes a request in the list of exchanges, if there is a list.
-fn end(listed: Option<PendingExchange>, answer: impl ToString) {
-    if let Some(listed) = listed {
-        listed.end(answer);
     }
 }

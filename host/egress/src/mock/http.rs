@@ -18,11 +18,19 @@ use crate::http::body::{IncomingBody, RequestBody};
 #[derive(Clone)]
 pub(crate) struct WrittenUrl(pub(crate) String);
 
+/// A request as a record names it.
+#[derive(Clone)]
+pub(crate) struct RequestLine(pub(crate) String);
+
 /// Mock targets that respond as a test case specifies.
 pub struct Script {
     replies: Mutex<VecDeque<ScriptedReply>>,
     sent: Mutex<Vec<SentRequest>>,
     pub brokers: BrokerScript,
+    /// Recorded responses with their request lines, which are used instead of `replies`.
+    recorded: Option<Vec<(String, ScriptedReply)>>,
+    used: Mutex<Vec<Option<usize>>>,
+    pub(crate) fixed_time_ms: Option<u64>,
 }
 
 /// A mock response.
@@ -49,7 +57,41 @@ pub struct SentRequest {
 impl Script {
     /// Creates targets that return `replies` in order. Any further request fails to connect.
     pub fn new(replies: &[ScriptedReply], brokers: BrokerScript) -> Script {
-        Script { replies: Mutex::new(replies.to_vec().into()), sent: Mutex::default(), brokers }
+        Script {
+            replies: Mutex::new(replies.to_vec().into()),
+            sent: Mutex::default(),
+            brokers,
+            recorded: None,
+            used: Mutex::default(),
+            fixed_time_ms: None,
+        }
+    }
+
+    /// Creates targets that give each request the first unused response to the same request line, or else 200.
+    #[doc(hidden)]
+    pub fn replaying(
+        recorded: Vec<(String, ScriptedReply)>,
+        brokers: BrokerScript,
+        fixed_time_ms: Option<u64>,
+    ) -> Script {
+        Script { recorded: Some(recorded), fixed_time_ms, ..Script::new(&[], brokers) }
+    }
+
+    /// For each request so far, the index of the recorded response that it got.
+    #[doc(hidden)]
+    pub fn used(&self) -> Vec<Option<usize>> {
+        self.used.lock().clone()
+    }
+
+    fn next_reply(&self, line: &str) -> Option<ScriptedReply> {
+        let Some(recorded) = &self.recorded else { return self.replies.lock().pop_front() };
+        // A value is masked either for its form or because it is known, which may differ from one call to the next.
+        let plain = |line: &str| line.replace(outboxd_base::redact::MASK, "***");
+        let mut used = self.used.lock();
+        let index = (0..recorded.len())
+            .find(|index| plain(&recorded[*index].0) == plain(line) && !used.contains(&Some(*index)));
+        used.push(index);
+        Some(index.map(|index| recorded[index].1.clone()).unwrap_or_default())
     }
 
     /// All requests so far, in their order.
@@ -67,7 +109,7 @@ impl Script {
             headers: head.headers.iter().map(|(name, value)| (name.to_string(), text(value))).collect(),
             body,
         });
-        let reply = self.replies.lock().pop_front();
+        let reply = self.next_reply(head.extensions.get::<RequestLine>().map_or("", |line| &line.0));
         let nowhere = || EgressError::Connect("the test case has no mock response left".into());
         reply.ok_or_else(nowhere)?.to_response()
     }

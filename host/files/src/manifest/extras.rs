@@ -12,6 +12,8 @@ pub struct ManifestExtras {
     pub endpoint_options: EndpointOptions,
     /// `grants.read_secrets`: the secrets whose values the plugin may read.
     pub read_secrets: Vec<String>,
+    /// `record = "full"`: attempts keep their headers, bodies and log lines.
+    pub records_in_full: bool,
     /// `limits.pacing`. By default, it is on with automatic concurrency.
     pub pacing: Option<bool>,
     /// `limits.shared`: the name of a limit in outboxd.toml.
@@ -30,6 +32,7 @@ impl ManifestExtras {
             dead_letter_topic: dead_letter::read(reader),
             endpoint_options: endpoint_options::read(reader),
             read_secrets: reader.section("grants").strings("read_secrets").unwrap_or_default(),
+            records_in_full: reader.word("record", &["summary", "full"]) == Some("full"),
             pacing: limits.bool("pacing"),
             shared_limit: limits.string("shared").map(Into::into),
         }

@@ -7,8 +7,13 @@ use wasmtime_wasi::p2::bindings::clocks::wall_clock::{self, Datetime};
 /// The step of a guest's clocks: fine enough for timestamps, too coarse to spy on its neighbours by timing.
 const STEP: Duration = Duration::from_millis(1);
 
-/// In a test case, it holds a time since the epoch and when it showed that.
-pub(crate) struct CoarseWallClock(pub(crate) Option<(Duration, Instant)>);
+pub(crate) enum CoarseWallClock {
+    Real,
+    /// In a test case: a time since the epoch, and when the clock showed it.
+    Set(Duration, Instant),
+    /// In a comparison: milliseconds since the epoch.
+    Fixed(u64),
+}
 
 /// Links the wall clock past WASI's context. A signature needs the time, and would else pay for all of WASI.
 pub(crate) fn add_to_linker<T>(
@@ -22,9 +27,12 @@ pub(crate) fn add_to_linker<T>(
 
 impl wall_clock::Host for CoarseWallClock {
     fn now(&mut self) -> wasmtime::Result<Datetime> {
-        // A clock before 1970 gives zero instead of a panic.
-        let real = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let now = self.0.map_or_else(real, |(start, at)| start.saturating_add(at.elapsed()));
+        let now = match self {
+            // A clock before 1970 gives zero instead of a panic.
+            CoarseWallClock::Real => SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
+            CoarseWallClock::Set(start, at) => start.saturating_add(at.elapsed()),
+            CoarseWallClock::Fixed(ms) => Duration::from_millis(*ms),
+        };
         Ok(Datetime { seconds: now.as_secs(), nanoseconds: now.subsec_millis() * STEP.subsec_nanos() })
     }
 

@@ -73,14 +73,14 @@ impl Host for CallState {
         self.call.egress.check_stored(&checkpoint).map_err(Halt::Denied)?;
         let has_published = !self.call.follow_ups.drafts.is_empty();
         self.call.context.checkpoint.save(checkpoint, has_published).await?;
-        self.call.sent_keys().step = self.call.context.checkpoint.step();
+        self.call.note_step();
         Ok(())
     }
 
     async fn saved(&mut self) -> wasmtime::Result<Option<Vec<u8>>> {
         self.call.reject_in_batch("read a checkpoint")?;
         let saved = self.call.context.checkpoint.saved().await?;
-        self.call.sent_keys().step = self.call.context.checkpoint.step();
+        self.call.note_step();
         saved.iter().for_each(|checkpoint| self.call.egress.note_received(checkpoint));
         Ok(saved)
     }

@@ -197,6 +197,9 @@ async fn instantiate(
     let extras = ManifestExtras::of(text);
     let mut code = GuestCode::link(sandbox, component, &script, name, &content.digest, &manifest)?;
     code.setup.gateway = code.setup.gateway.with_endpoints(extras.endpoint_options.clone());
+    if extras.records_in_full {
+        code.setup.gateway = code.setup.gateway.with_full_records();
+    }
     if builtin::reuses_instances_by_default(text) {
         code.setup.reuse = Reuse::Stateless;
     }

@@ -12,7 +12,7 @@ use outboxd_base::plugins::CallControl;
 use outboxd_base::plugins::pacing::Paced;
 use outboxd_core::failure::Contacts;
 use outboxd_core::{Claim, Draft, Outcome, Target};
-use outboxd_egress::{Gateway, SentKeys};
+use outboxd_egress::{Gateway, SentKeys, Transcripts};
 use tokio_util::sync::CancellationToken;
 use wasmtime::Store;
 use wasmtime::component::Instance as Started;
@@ -37,10 +37,11 @@ pub(crate) struct Report {
     pub(crate) http_status: Option<u16>,
     pub(crate) response_excerpt: Option<String>,
     pub(crate) clues: Option<Box<outboxd_core::Clues>>,
-    /// The last lines that a call has logged, or only its warning if it succeeded.
+    pub(crate) transcripts: Transcripts,
+    /// The last lines that a call has logged, or `success_log` if it succeeded.
     pub(crate) log: Option<String>,
-    /// A likely mistake of the handler, such as an ignored error response.
-    pub(crate) warning: Option<String>,
+    /// What a success keeps: the last lines in a full record, and a likely mistake such as an ignored error response.
+    pub(crate) success_log: Option<String>,
     pub(crate) pause_key: Option<Duration>,
     pub(crate) target: Target,
     pub(crate) contacts: Contacts,
@@ -281,14 +282,17 @@ pub(super) fn report(
         code.warn_once(claim, warning);
     }
     let warning = warning.map(|text| format!("warning: {text}"));
+    let lines = if call.egress.records_in_full() { state.output.last_lines() } else { None };
+    let success_log = warning.into_iter().chain(lines).reduce(|warning, lines| format!("{warning}\n{lines}"));
     // A batch call has the outcome of each message too.
     let may_have_failed = verdict.outcome != Outcome::Success || call.batch.is_some();
     Report {
         published: if verdict.outcome == Outcome::Success { drafts } else { Vec::new() },
         saved: checkpoint.last.map(|checkpoint| checkpoint.bytes),
         clues: call.egress.clues(&verdict.outcome),
-        log: if may_have_failed { state.output.last_lines() } else { warning.clone() },
-        warning,
+        log: if may_have_failed { state.output.last_lines() } else { success_log.clone() },
+        success_log,
+        transcripts: call.egress.take_transcripts(verdict.outcome != Outcome::Success),
         verdict,
         unredacted,
         http_status,

@@ -13,7 +13,7 @@ use outboxd_egress::{CallEgress, Gateway, SendIds, SentKeys};
 use tokio_util::sync::CancellationToken;
 use wasmtime::component::ResourceTable;
 use wasmtime::{StoreContextMut, UpdateDeadline};
-use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
+use wasmtime_wasi::{Deterministic, WasiCtx, WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 use super::bindings::outboxd::plugin::http::Response;
@@ -146,6 +146,13 @@ impl Call {
         &mut self.wasi_http.keys
     }
 
+    /// Marks what the call sends from now on with the number of its checkpoint.
+    pub(crate) fn note_step(&mut self) {
+        let step = self.context.checkpoint.step();
+        self.sent_keys().step = step;
+        self.egress.set_step(step);
+    }
+
     fn new(setup: &CallSetup, gateway: Arc<Gateway>, redactor: Redactor, input: CallInput) -> Call {
         let CallInput { claim, batch, bounds, checkpoints, outbox, recipient } = input;
         let egress = CallEgress::new(gateway, &setup.limits, redactor, claim.clone(), recipient);
@@ -212,6 +219,11 @@ impl CallState {
         let redactor = Redactor::default();
         let facts = input.facts(setup);
         let output = GuestOutput::new(facts, &setup.limits, redactor.clone());
+        let wall_clock = match (gateway.fixed_time_ms(), setup.clock_start) {
+            (Some(ms), _) => CoarseWallClock::Fixed(ms),
+            (None, Some(start)) => CoarseWallClock::Set(start, Instant::now()),
+            (None, None) => CoarseWallClock::Real,
+        };
         let call = Call::new(setup, gateway, redactor, input);
         let mut http = WasiHttpCtx::new();
         http.set_field_size_limit(FIELD_BYTES_MAX);
@@ -219,7 +231,7 @@ impl CallState {
         table.set_max_capacity(HANDLES_MAX);
         CallState {
             wasi: None,
-            wall_clock: CoarseWallClock(setup.clock_start.map(|start| (start, Instant::now()))),
+            wall_clock,
             http,
             table,
             limiter: StoreLimiter::new(setup.limits.memory, memory),
@@ -277,7 +289,8 @@ impl CallState {
 
 impl WasiView for CallState {
     fn ctx(&mut self) -> WasiCtxView<'_> {
-        let ctx = self.wasi.get_or_insert_with(|| wasi(&self.output, self.current_call.clone()).into());
+        let ctx =
+            self.wasi.get_or_insert_with(|| wasi(&self.output, &self.wall_clock, self.current_call.clone()).into());
         WasiCtxView { ctx, table: &mut self.table }
     }
 }
@@ -289,7 +302,7 @@ impl WasiHttpView for CallState {
 }
 
 /// An empty WASI: no preopened folder, no variable, no argument, no name look-up, and no socket unless TCP is granted.
-fn wasi(output: &GuestOutput, granted_tcp: Option<CurrentCall>) -> WasiCtx {
+fn wasi(output: &GuestOutput, clock: &CoarseWallClock, granted_tcp: Option<CurrentCall>) -> WasiCtx {
     let mut wasi = WasiCtx::builder();
     wasi.stdout(output.stdout())
         .stderr(output.stderr())
@@ -302,6 +315,14 @@ fn wasi(output: &GuestOutput, granted_tcp: Option<CurrentCall>) -> WasiCtx {
     if let Some(call) = granted_tcp {
         wasi.allow_tcp(true);
         wasi.socket_addr_check(move |address, usage| Box::pin(std::future::ready(call.admits(address, usage))));
+    }
+    // Both versions of a comparison draw the same random numbers. Neither sends anything.
+    if let CoarseWallClock::Fixed(seed) = *clock {
+        let mut bytes = vec![0; RANDOM_BYTES_MAX as usize + 1];
+        fastrand::Rng::with_seed(seed).fill(&mut bytes);
+        wasi.secure_random(Deterministic::new(bytes.clone()))
+            .insecure_random(Deterministic::new(bytes))
+            .insecure_random_seed(seed.into());
     }
     wasi.build()
 }

@@ -257,7 +257,7 @@ impl Member {
             ..Handled::new(version.record(verdict, call, &self.claim, &self.past))
         };
         let log = match handled.outcome {
-            Outcome::Success => call.warning.clone(),
+            Outcome::Success => call.success_log.clone(),
             // The log of a larger batch is about other messages too, which may be another tenant's.
             _ => call.log.clone().filter(|_| count == 1),
         };

@@ -64,7 +64,8 @@ pub enum PluginCommand {
     },
     /// Deliver one message or one batch with a plugin, without a database. Its requests are really sent
     Invoke(InvokeArgs),
-    /// Run a plugin on dead letters and print each outcome. Nothing is sent without --live, and the outbox is not changed
+    /// Run a plugin on dead letters and print each outcome, or compare two versions. Nothing is sent without --live,
+    /// and the outbox is not changed
     Try(Box<TryArgs>),
 }
 
@@ -97,6 +98,10 @@ pub struct TryArgs {
     /// IDs of the messages [default: the dead letters of the plugin's topics]
     #[arg(value_name = "ID", conflicts_with_all = ["filters", "dead"])]
     pub ids: Vec<IdPart>,
+    /// Compare with this version on recent delivered and dead messages, using their recorded responses. Exits with 1 if
+    /// anything differs or nothing could be compared
+    #[arg(long, value_name = "OLD", conflicts_with_all = ["live", "response"])]
+    pub against: Option<PathBuf>,
     /// Try dead letters: short for --state dead
     #[arg(long, conflicts_with = "state")]
     pub dead: bool,

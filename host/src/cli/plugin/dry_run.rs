@@ -1,7 +1,7 @@
 //! `outboxd plugin try`: runs a candidate plugin on real messages, and changes nothing in the outbox.
 
 use anyhow::bail;
-use outboxd_admin::operations::dry_run::{Answers, Tried, choose, summary, try_one};
+use outboxd_admin::operations::dry_run::{Answers, DryRun, Tried, choose, summary, try_with_record};
 use outboxd_core::one_line;
 
 use super::AbsentSecrets;
@@ -15,12 +15,16 @@ use crate::config::WrongSettings;
 pub async fn trial(global: &Global, args: TryArgs) -> anyhow::Result<()> {
     let terms = args.filters.terms();
     let names_no_state = terms.values("state").is_empty() && terms.values("failed").is_empty();
-    let terms = if args.dead || names_no_state { terms.with("state", &["dead"]) } else { terms };
+    let terms =
+        if args.dead || (names_no_state && args.against.is_none()) { terms.with("state", &["dead"]) } else { terms };
     let query = terms.query().map_err(WrongSettings::one)?;
     let store = match args.ids.first() {
         Some(id) => outbox::locate(&mut outbox::all(global).await?, id).await?.0.handle.admin,
         None => outbox::connect(global).await?.admin,
     };
+    if let Some(old) = &args.against {
+        return super::compare::run(global, &*store, query, old, &args).await;
+    }
     let (mut answers, absent) = match args.response.simulated(&*store).await? {
         _ if args.live => (Answers::Live, AbsentSecrets::Missing),
         simulated => (simulated.map_or(Answers::Recorded, Answers::Assumed), AbsentSecrets::Replaced),
@@ -46,18 +50,19 @@ pub async fn trial(global: &Global, args: TryArgs) -> anyhow::Result<()> {
             ids.len()
         )));
     }
-    let mut all = Vec::new();
+    let mut runs = Vec::new();
     for id in ids.into_iter().take_while(|id| !asks || user::agrees(&format!("Send message {id} to its real target?")))
     {
-        let tried = try_one(&*store, &plugin, id, &mut answers).await?;
+        let run = try_with_record(&*store, &plugin, id, &mut answers).await?;
         if !args.json {
-            print(&tried);
+            print(&run);
         }
-        all.push(tried);
+        runs.push(run);
     }
+    let all = Vec::from_iter(runs.iter().map(|run| run.tried.clone()));
     let sent = if args.live { "the requests were real, and a redrive sends them again" } else { "nothing was sent" };
     match args.json {
-        true => output::json(&all)?,
+        true => output::json(&runs)?,
         false => output::line(format!("{}; {sent}; the outbox is unchanged", summary(&all))),
     }
     if let Some(tried) = all.iter().find(|tried| tried.may_need_a_body) {
@@ -66,10 +71,11 @@ pub async fn trial(global: &Global, args: TryArgs) -> anyhow::Result<()> {
     if all.iter().all(Tried::is_delivered) { Ok(()) } else { bail!("not every message would be delivered") }
 }
 
-fn print(tried: &Tried) {
+fn print(run: &DryRun) {
+    let tried = &run.tried;
     let told = if tried.is_delivered() { output::green(tried.told()) } else { output::red(tried.told()) };
     output::line(format!("{}  {}  {told}", tried.id, one_line(&tried.topic, 100)));
-    for (name, value) in tried.details() {
-        output::line(format!("    {name:<8} {}", one_line(value, 500)));
+    for (name, value) in run.details() {
+        output::line(format!("    {name:<8} {}", output::indented(&value, 13)));
     }
 }

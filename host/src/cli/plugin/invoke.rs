@@ -4,10 +4,13 @@ use std::fs::File;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::bail;
+use outboxd_admin::operations::attempts::AttemptRecord;
 use outboxd_base::exact_json::ExactJson;
 use outboxd_base::input;
-use outboxd_core::{Attempt, Claim, Draft, LeaseId, Message, MessageId, Order, Outcome, Payload, binary, one_line};
-use outboxd_plugin::{BrokerSend, Exchange, Invoked};
+use outboxd_core::{
+    Attempt, Checkpoint, Claim, Draft, LeaseId, Message, MessageId, Order, Outcome, Payload, binary, one_line,
+};
+use outboxd_plugin::{BrokerSend, Exchange, Invoked, Responses, Run};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -32,14 +35,16 @@ pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
         let why = format!("{} payloads need a [batch] count of at least {0} in the manifest", claims.len());
         return Err(WrongSettings::one(why));
     }
-    let invoked = match claims.as_slice() {
+    let payload = claims[0].message.payload.as_bytes().to_vec();
+    let run = match claims.as_slice() {
         [claim] => {
-            let invoked = one.resume(claim, args.saved.clone().map(String::into_bytes)).await;
-            invoked.map(|invoked| (vec![invoked.outcome.clone()], invoked))
+            let checkpoint = args.saved.clone().and_then(|saved| Checkpoint::after(None, saved.into_bytes()));
+            one.run(claim, checkpoint, Responses::Live).await.map(|run| (vec![run.invoked.outcome.clone()], run))
         }
-        _ => one.invoke_batch(claims).await,
+        _ => one.run_batch(claims).await,
     };
-    let (outcomes, invoked) = invoked.map_err(anyhow::Error::msg)?;
+    let (outcomes, Run { invoked, transcript, .. }) = run.map_err(anyhow::Error::msg)?;
+    let record = AttemptRecord::of(transcript, Some(&payload), payload.len() as u64);
     let failed: Vec<&Outcome> = outcomes.iter().filter(|outcome| **outcome != Outcome::Success).collect();
     if args.json {
         let (word, error, after) = failed.first().copied().unwrap_or(&Outcome::Success).parts();
@@ -49,6 +54,8 @@ pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
             "after_ms": after.map(|after| after.as_millis() as u64),
             "requests": invoked.requests,
             "sends": invoked.sends,
+            "exchanges": record.exchanges,
+            "exchanges_omitted": record.exchanges_omitted,
             "response_excerpt": invoked.response_excerpt,
             "saved": invoked.saved.as_deref().map(String::from_utf8_lossy),
             "cpu_us": invoked.cpu.as_micros() as u64,
@@ -61,7 +68,7 @@ pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
         let published = ExactJson::Array(invoked.published.iter().map(published).collect());
         output::json(&result.merged(Some(ExactJson::object([("published", published)]))))?;
     } else {
-        print(&invoked, &outcomes);
+        print(&invoked, &record, &outcomes);
     }
     match (failed.len(), outcomes.len()) {
         (0, _) => Ok(()),
@@ -94,7 +101,7 @@ fn checked(args: &InvokeArgs, source: &str, bytes: Vec<u8>) -> anyhow::Result<Ve
     }
 }
 
-fn print(invoked: &Invoked, outcomes: &[Outcome]) {
+fn print(invoked: &Invoked, record: &AttemptRecord, outcomes: &[Outcome]) {
     for (number, outcome) in (1..).zip(outcomes) {
         let (word, error, after) = outcome.parts();
         let number = if outcomes.len() > 1 { format!("{number}: ") } else { String::new() };
@@ -103,18 +110,21 @@ fn print(invoked: &Invoked, outcomes: &[Outcome]) {
             after.map(|after| format!(", retry after {}", humantime::format_duration(after))).unwrap_or_default();
         output::line(format!("outcome   {number}{word}{error}{after}"));
     }
-    for Exchange { method, url, answer, ms, .. } in &invoked.requests {
+    let print_details = |kind, index| {
+        for (name, value) in record.details_of(kind, index).iter().filter(|(name, _)| !matches!(*name, "key" | "id")) {
+            output::line(format!("{name:<9} {}", output::indented(value, 10)));
+        }
+    };
+    for (index, Exchange { method, url, answer, ms, .. }) in invoked.requests.iter().enumerate() {
         let (method, url) = (one_line(method, 20), one_line(url, 500));
         output::line(format!("request   {method} {url} -> {} in {ms} ms", one_line(answer, 200)));
+        print_details("request", index);
     }
-    for BrokerSend { broker, destination, key, id, body, answer, ms, .. } in &invoked.sends {
+    for (index, BrokerSend { broker, destination, key, id, answer, ms, .. }) in invoked.sends.iter().enumerate() {
         let key = key.as_ref().map(|key| format!(", key {key:?}")).unwrap_or_default();
         let message = one_line(&format!("{broker} {destination}{key}, id {id}"), 800);
         output::line(format!("send      {message} -> {answer} in {ms} ms"));
-        output::line(format!("body      {}", one_line(body.as_deref().unwrap_or("none"), 500)));
-    }
-    if let Some(excerpt) = &invoked.response_excerpt {
-        output::line(format!("answer    {}", one_line(excerpt, 500)));
+        print_details("send", index);
     }
     if let Some(saved) = &invoked.saved {
         output::line(format!("saved     {}", one_line(&String::from_utf8_lossy(saved), 500)));

@@ -5,6 +5,7 @@ mod build;
 mod bundle;
 mod check;
 mod check_folder;
+mod compare;
 mod dev;
 mod dry_run;
 mod inputs;

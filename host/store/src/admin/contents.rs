@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::MessageId;
+use outboxd_core::transcript::Transcript;
 use serde::Deserialize;
 use uuid::Uuid;
 
@@ -60,6 +61,9 @@ pub struct EntryDetails {
     /// How many copies the host has made, if it only routed the message.
     pub copies: Option<u32>,
     pub log: Option<String>,
+    /// As it is stored: see [`Transcript::expand`].
+    #[serde(flatten)]
+    pub transcript: Transcript,
 }
 
 /// What a retention rule needs to know about a message.

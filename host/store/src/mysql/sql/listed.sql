@@ -2,7 +2,7 @@
 select
     {summary},
     cast(json_remove(
-        json_extract(m.history, concat('$[', greatest(json_length(m.history), 1) - 1, ']')), '$.error', '$.response'
+        json_extract(m.history, concat('$[', greatest(json_length(m.history), 1) - 1, ']')), '$.error', '$.response', '$.exchanges'
     ) as char) as latest,
     m.payload_start
 from (

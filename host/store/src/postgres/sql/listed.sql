@@ -2,7 +2,7 @@
 select
     {summary},
     left(m.last_error, $2::integer) as last_error,
-    case when jsonb_typeof(h.entry) = 'object' then (h.entry - '{error,response}'::text[])::text end as latest,
+    case when jsonb_typeof(h.entry) = 'object' then (h.entry - '{error,response,exchanges}'::text[])::text end as latest,
     case when $3 > 0 then left(m.payload::text, $3::integer) end as payload_start
 from {table} as m
 -- The offset makes the server unpack the history only once.

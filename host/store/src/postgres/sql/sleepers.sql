@@ -9,7 +9,7 @@
 select
     w.id::text as id,
     (extract(epoch from w.available_at::timestamptz) * 1000000)::bigint as due_us,
-    (w.history -> -1)::text as last_entry,
+    case when jsonb_typeof(w.history -> -1) = 'object' then ((w.history -> -1) - 'exchanges')::text end as last_entry,
     (extract(epoch from now()) * 1000)::bigint as now_ms,
     w.is_wanted,
     w.number = 2500 as is_at_bound

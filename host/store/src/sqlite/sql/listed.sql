@@ -2,7 +2,7 @@
 select
     {summary},
     substr(m.last_error, 1, ?2) as last_error,
-    json_remove(m.history -> '$[#-1]', '$.error', '$.response') as latest,
+    json_remove(m.history -> '$[#-1]', '$.error', '$.response', '$.exchanges') as latest,
     case when ?3 > 0 then substr(m.payload, 1, ?3) end as payload_start
 from {table} as m
 where m.id in (select value from json_each(?1))

@@ -20,7 +20,7 @@ soonest as (
 select
     w.id,
     cast(w.available_at * 1000 as integer) as due_us,
-    (select m.history -> '$[#-1]' from {table} as m where m.id = w.id and json_valid(m.history)) as last_entry,
+    (select json_remove(m.history -> '$[#-1]', '$.exchanges') from {table} as m where m.id = w.id and json_valid(m.history)) as last_entry,
     (select now from clock) as now_ms,
     w.is_wanted,
     w.number = 2500 as is_at_bound

@@ -1,0 +1,152 @@
+//! Notes everything that a call sends, before secrets and credentials are filled in, and makes its [`Transcript`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use http::{HeaderMap, Method};
+use outboxd_brokers::{Outgoing, Protocol};
+use outboxd_core::MessageId;
+use outboxd_core::transcript::{Exchange, Transcript};
+
+use super::budget::CallEgress;
+use super::request_record::{Record, header_texts, split_origin};
+use super::send_record::SendRecord;
+
+/// The most exchanges of a call. Each of its messages adds one.
+pub(super) const EXCHANGES_MAX: usize = 100;
+
+/// The most exchanges that every message of a batch repeats.
+const SHARED_MAX: usize = 5;
+
+#[derive(Default)]
+pub(crate) struct Recorder {
+    /// Each with the number of the checkpoint before it.
+    entries: Vec<(u32, Entry)>,
+    omitted: usize,
+    step: u32,
+}
+
+enum Entry {
+    Request { record: Arc<Record>, is_for_endpoint: bool },
+    Send(Arc<SendRecord>),
+}
+
+/// The records of a call's messages.
+#[derive(Default)]
+pub struct Transcripts {
+    /// All there is, unless the call had several messages.
+    pub shared: Transcript,
+    own: BTreeMap<MessageId, Vec<Exchange>>,
+}
+
+impl Transcripts {
+    pub fn of(&self, message: MessageId) -> Transcript {
+        let mut transcript = self.shared.clone();
+        transcript.exchanges.extend(self.own.get(&message).into_iter().flatten().cloned());
+        transcript
+    }
+
+    /// Removes whatever may be about another message of the batch: contents, errors, and destinations if there are several.
+    fn separate(&mut self) {
+        let exchanges = std::mem::take(&mut self.shared.exchanges);
+        let has_one_destination = exchanges.windows(2).all(|pair| pair[0].to == pair[1].to);
+        for mut exchange in exchanges {
+            exchange.drop_response();
+            exchange.failure.iter_mut().for_each(|failure| failure.error.clear());
+            if !has_one_destination || exchange.to.contains('@') || exchange.to.contains("%40") {
+                exchange.to = format!("{}…", split_origin(&exchange.to).0);
+            }
+            if self.shared.exchanges.len() == SHARED_MAX {
+                self.shared.exchanges.pop();
+                self.shared.exchanges_omitted += 1;
+            }
+            self.shared.exchanges.push(exchange);
+        }
+    }
+}
+
+impl CallEgress {
+    /// Returns whether the record has headers, bodies and log lines.
+    #[doc(hidden)]
+    pub fn records_in_full(&self) -> bool {
+        self.gateway.records_in_full && !self.is_stored_with_several()
+    }
+
+    /// Notes the number of the checkpoint that further exchanges follow.
+    #[doc(hidden)]
+    pub fn set_step(&self, step: u32) {
+        self.recorder.lock().step = step;
+    }
+
+    pub(crate) fn record_request(
+        &self,
+        method: &Method,
+        url: &str,
+        headers: Option<&HeaderMap>,
+        is_for_endpoint: bool,
+    ) -> Arc<Record> {
+        let as_written = |(name, value): (String, String)| (name, self.shown_url(&value).into_owned());
+        let headers =
+            headers.filter(|_| self.records_in_full()).map(|headers| header_texts(headers).map(as_written).collect());
+        let record = Arc::new(Record::new(method, url, &self.redactor, headers));
+        self.gateway.exchanges.iter().for_each(|exchanges| exchanges.add(&record));
+        self.add_entry(Entry::Request { record: record.clone(), is_for_endpoint });
+        record
+    }
+
+    pub(crate) fn record_send(&self, broker: &str, message: &Outgoing) -> Arc<SendRecord> {
+        let is_email = self.protocol_of(broker) == Some(Protocol::Smtp);
+        let record = Arc::new(SendRecord::new(broker, message, is_email, self.records_in_full()));
+        self.add_entry(Entry::Send(record.clone()));
+        record
+    }
+
+    /// Ends the record. A call that `has_failed` keeps more of its responses.
+    #[doc(hidden)]
+    pub fn take_transcripts(&self, has_failed: bool) -> Transcripts {
+        let Recorder { entries, omitted, .. } = std::mem::take(&mut *self.recorder.lock());
+        let shared = Transcript { exchanges: Vec::with_capacity(entries.len()), exchanges_omitted: omitted };
+        let mut transcripts = Transcripts { shared, own: BTreeMap::new() };
+        if self.is_stored_with_several() {
+            transcripts.own = self.messages().map(|message| (message.id, Vec::new())).collect();
+        }
+        for (step, entry) in entries {
+            let (exchange, owner) = match entry {
+                Entry::Request { record, is_for_endpoint } => (
+                    Exchange {
+                        endpoint: is_for_endpoint,
+                        ..record.exchange(&self.gateway.lines, self.payload(), has_failed)
+                    },
+                    None,
+                ),
+                Entry::Send(record) => (record.exchange(self.payload(), &self.redactor), record.owner),
+            };
+            let own = owner.and_then(|id| transcripts.own.get_mut(&id));
+            own.unwrap_or(&mut transcripts.shared.exchanges).push(Exchange { step, ..exchange });
+        }
+        if self.is_stored_with_several() {
+            transcripts.separate();
+        }
+        transcripts
+    }
+
+    /// The payload that a body may equal.
+    pub(crate) fn payload(&self) -> &[u8] {
+        self.claim.as_ref().map_or(&[], |claim| claim.message.payload.as_bytes())
+    }
+
+    /// The `plugin` commands store nothing, so they show all of a batch.
+    fn is_stored_with_several(&self) -> bool {
+        self.messages().len() > 1 && self.gateway.exchanges.is_none()
+    }
+
+    /// At the limit, an entry replaces the last one, since a call usually ends with what made it fail.
+    fn add_entry(&self, entry: Entry) {
+        let Recorder { entries, omitted, step } = &mut *self.recorder.lock();
+        if entries.len() >= EXCHANGES_MAX + self.messages().len() {
+            entries.pop();
+            *omitted += 1;
+        }
+        entries.push((*step, entry));
+    }
+}

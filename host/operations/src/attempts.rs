@@ -1,0 +1,256 @@
+//! Presents the records of attempts, in the same form for a message's history, `plugin invoke` and dry runs.
+
+use std::collections::BTreeMap;
+
+use outboxd_core::transcript::{Exchange, Transcript, checksum};
+use outboxd_core::{CopyTopic, MessageId};
+use outboxd_store::{EntryDetails, HistoryEntry, MessageDetail, OutboxAdmin, StoreError};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::events::Recipients;
+use super::format::counted;
+use super::story::Story;
+
+/// A message with its context, its recipients, and what its attempts sent.
+#[derive(Serialize, ToSchema)]
+pub struct FullStory {
+    #[serde(flatten)]
+    pub story: Story,
+    /// Present if the message was fanned out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recipients: Option<Recipients>,
+    /// One for each entry of `history`, in the same order.
+    pub records: Vec<AttemptRecord>,
+}
+
+impl FullStory {
+    pub async fn load(store: &dyn OutboxAdmin, id: MessageId, story: Story) -> Result<FullStory, StoreError> {
+        Ok(FullStory {
+            recipients: Recipients::of(store, id).await?,
+            records: AttemptRecord::load(store, id, &story.message).await?,
+            story,
+        })
+    }
+
+    /// Says in one phrase how the message ended, or what it is waiting for.
+    pub fn headline(&self) -> String {
+        match &self.recipients {
+            Some(recipients) if recipients.total() == 0 => "routed, but nobody subscribes to it".into(),
+            Some(recipients) => format!("routed to {}", counted(recipients.total() as u64, "recipient")),
+            None => self.story.headline(),
+        }
+    }
+}
+
+/// What an attempt sent. It is empty for the attempts of older relays.
+#[derive(Clone, Debug, Default, Serialize, ToSchema)]
+pub struct AttemptRecord {
+    pub exchanges: Vec<RecordedExchange>,
+    /// The number of exchanges before the last one that were not kept.
+    pub exchanges_omitted: usize,
+    /// The handler's last log lines.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub log: Option<String>,
+    #[serde(skip)]
+    pub was_routed: bool,
+}
+
+/// A request, a broker send, an email or a TCP connection, with its result. Secrets are redacted.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct RecordedExchange {
+    /// The method and the URL, a broker's destination, or an email's recipients.
+    pub destination: String,
+    /// The name of the broker or the mail server.
+    pub broker: Option<String>,
+    /// The time until the response's head or the confirmation.
+    pub took_ms: u64,
+    pub http_status: Option<u16>,
+    /// Why there was no response or confirmation.
+    pub error: Option<String>,
+    pub response: Option<String>,
+    /// Some or all of the response's body was not kept.
+    pub response_cut: bool,
+    /// Null unless the manifest has `record = "full"`.
+    pub content: Option<RecordedContent>,
+    /// The content was dropped, because the record was too large.
+    pub content_cut: bool,
+}
+
+/// Headers and the body, before the host added secrets, credentials, and an endpoint's headers and signature.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub struct RecordedContent {
+    /// The key of a broker message.
+    pub key: Option<String>,
+    /// The ID of a broker message.
+    pub id: Option<String>,
+    pub headers: BTreeMap<String, String>,
+    /// Null if it is empty, binary or not kept.
+    pub body: Option<String>,
+    pub body_bytes: u64,
+    /// The body equals the message's current payload.
+    pub body_is_payload: bool,
+    /// Some or all of the body was not kept, or it was the payload before a repair.
+    pub body_cut: bool,
+    pub response_headers: BTreeMap<String, String>,
+}
+
+/// Loads the details of each entry of a message's history. Attempts may have been added since the message was loaded.
+pub(super) async fn history(
+    store: &dyn OutboxAdmin,
+    id: MessageId,
+    message: &MessageDetail,
+) -> Result<Vec<EntryDetails>, StoreError> {
+    let mut stored = match store.contents() {
+        Ok(contents) => contents.histories(&[id]).await?.remove(&id).unwrap_or_default(),
+        Err(_) => Vec::new(),
+    };
+    let is_for_endpoint = CopyTopic::is_for_endpoints(&message.summary.topic);
+    let details = |entry: &HistoryEntry| {
+        let index = stored.iter().position(|one| (one.entry.at_ms, one.entry.attempt) == (entry.at_ms, entry.attempt));
+        let mut details = index.map(|index| stored.remove(index)).unwrap_or_default();
+        details.transcript.expand(entry.http_status, entry.response.as_deref(), is_for_endpoint);
+        details
+    };
+    Ok(message.history.iter().map(details).collect())
+}
+
+impl AttemptRecord {
+    /// Returns one for each entry of the message's history.
+    pub async fn load(
+        store: &dyn OutboxAdmin,
+        id: MessageId,
+        message: &MessageDetail,
+    ) -> Result<Vec<AttemptRecord>, StoreError> {
+        let payload = message.binary_payload().or_else(|| message.payload.clone().map(String::into_bytes));
+        let record = |details: EntryDetails| AttemptRecord {
+            log: details.log,
+            was_routed: details.copies.is_some(),
+            ..AttemptRecord::of(details.transcript, payload.as_deref(), message.payload_bytes)
+        };
+        Ok(history(store, id, message).await?.into_iter().map(record).collect())
+    }
+
+    /// `payload` is `None` if it is too large to show.
+    pub fn of(transcript: Transcript, payload: Option<&[u8]>, payload_bytes: u64) -> AttemptRecord {
+        let exchanges =
+            transcript.exchanges.into_iter().map(|exchange| RecordedExchange::of(exchange, payload, payload_bytes));
+        AttemptRecord {
+            exchanges: exchanges.collect(),
+            exchanges_omitted: transcript.exchanges_omitted,
+            ..AttemptRecord::default()
+        }
+    }
+
+    /// Returns whether the `response` of its history entry may say more, as for a batch or an older relay.
+    pub fn lacks_response(&self) -> bool {
+        self.exchanges.last().is_none_or(|last| last.response_cut && last.response.is_none())
+    }
+
+    pub fn omission(&self) -> Option<String> {
+        (self.exchanges_omitted > 0)
+            .then(|| format!("{} before the last one", counted(self.exchanges_omitted as u64, "exchange")))
+    }
+
+    /// Returns the details of its `index`th exchange of a [kind](RecordedExchange::kind).
+    pub fn details_of(&self, kind: &str, index: usize) -> Vec<(&'static str, String)> {
+        let gapless = &self.exchanges[..self.exchanges.len().saturating_sub(self.exchanges_omitted.min(1))];
+        gapless
+            .iter()
+            .filter(|exchange| exchange.kind() == kind)
+            .nth(index)
+            .map(RecordedExchange::details)
+            .unwrap_or_default()
+    }
+}
+
+impl RecordedExchange {
+    fn of(exchange: Exchange, payload: Option<&[u8]>, payload_bytes: u64) -> RecordedExchange {
+        let content = exchange.content.map(|content| {
+            let is_unchanged =
+                |sum| content.body_bytes == payload_bytes && payload.is_none_or(|payload| checksum(payload) == sum);
+            let body_is_payload = content.payload.is_some_and(is_unchanged);
+            let payload = payload.filter(|_| body_is_payload).and_then(|payload| str::from_utf8(payload).ok());
+            RecordedContent {
+                body: content
+                    .body
+                    .or(payload.map(|payload| outboxd_base::redact::stored_by_plugin(payload).into_owned())),
+                body_bytes: content.body_bytes,
+                body_is_payload,
+                body_cut: content.body_cut || content.payload.is_some() && !body_is_payload,
+                key: content.key,
+                id: content.id,
+                headers: content.headers,
+                response_headers: content.response_headers,
+            }
+        });
+        RecordedExchange {
+            destination: exchange.to,
+            broker: exchange.broker,
+            took_ms: exchange.ms,
+            http_status: exchange.status,
+            error: exchange.failure.map(|failure| if failure.error.is_empty() { failure.kind } else { failure.error }),
+            response: exchange.response,
+            response_cut: exchange.cut,
+            content,
+            content_cut: exchange.content_cut,
+        }
+    }
+
+    pub fn kind(&self) -> &'static str {
+        if self.broker.is_some() { "send" } else { "request" }
+    }
+
+    pub fn target(&self) -> String {
+        self.broker.as_ref().map_or(self.destination.clone(), |broker| format!("{broker} {}", self.destination))
+    }
+
+    pub fn result(&self) -> String {
+        let without_status = if self.broker.is_some() { "confirmed" } else { "allowed" };
+        self.error.clone().or(self.http_status.map(|status| status.to_string())).unwrap_or(without_status.into())
+    }
+
+    pub fn has_failed(&self) -> bool {
+        self.error.is_some() || self.http_status >= Some(300)
+    }
+
+    /// The parts that were recorded, each with its name.
+    pub fn details(&self) -> Vec<(&'static str, String)> {
+        let lines = |headers: &BTreeMap<String, String>| {
+            Vec::from_iter(headers.iter().map(|(name, value)| format!("{name}: {value}"))).join("\n")
+        };
+        let mut details = Vec::new();
+        if let Some(content) = &self.content {
+            details.extend([
+                ("key", content.key.clone().unwrap_or_default()),
+                ("id", content.id.clone().unwrap_or_default()),
+                ("headers", lines(&content.headers)),
+                ("body", content.shown_body()),
+                ("response headers", lines(&content.response_headers)),
+            ]);
+        }
+        details.push(("body", marked(None, self.content_cut)));
+        details.push(("response", marked(self.response.as_deref(), self.response_cut)));
+        details.retain(|(_, text)| !text.is_empty());
+        details
+    }
+}
+
+impl RecordedContent {
+    fn shown_body(&self) -> String {
+        let size = counted(self.body_bytes, "byte");
+        match self.body.as_deref() {
+            None if self.body_is_payload => format!("(the payload, {size})"),
+            None if self.body_bytes > 0 => format!("({size}, not kept)"),
+            body => marked(body, self.body_cut),
+        }
+    }
+}
+
+fn marked(text: Option<&str>, is_cut: bool) -> String {
+    match text {
+        Some(text) if is_cut => format!("{text} (truncated)"),
+        None if is_cut => "(not kept)".into(),
+        text => text.unwrap_or_default().into(),
+    }
+}

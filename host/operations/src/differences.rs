@@ -1,0 +1,166 @@
+//! Finds the fields in which two calls differ. It compares values before redaction, since a mask could hide a difference.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use outboxd_base::exact_json::ExactJson;
+use outboxd_base::redact::{self, MASK, Redactor};
+use outboxd_core::{binary, is_credential_name, one_line};
+use outboxd_plugin::Invoked;
+use outboxd_plugin::egress::{SentRequest, is_idempotency_header, shown_header};
+use serde::Serialize;
+
+const VALUE_CHARS_MAX: usize = 200;
+
+/// A field with its redacted values. One that is absent is `None`.
+#[derive(Clone, Debug, Serialize)]
+pub struct Difference {
+    pub field: String,
+    /// A receiver takes a retry with another key for a new message.
+    pub is_idempotency_key: bool,
+    pub old: Option<String>,
+    pub new: Option<String>,
+}
+
+/// Something that a call has sent or returned.
+#[derive(Default)]
+pub(super) struct Output {
+    /// What is shown if only one call has it.
+    pub title: String,
+    pub fields: Vec<(&'static str, String)>,
+    pub headers: BTreeMap<String, String>,
+    pub body: Option<Vec<u8>>,
+}
+
+impl Output {
+    pub fn request(SentRequest { method, url, mut headers, body }: SentRequest) -> Output {
+        headers.remove("content-length");
+        Output {
+            title: format!("{method} {url}"),
+            fields: vec![("method", method), ("url", url)],
+            headers,
+            body: Some(body.into()),
+        }
+    }
+}
+
+/// At most one difference for each field.
+#[derive(Default)]
+pub(super) struct Differences(pub BTreeMap<String, Difference>);
+
+impl Differences {
+    /// Compares by position. The fields of the first request have no prefix, as in `body.total`.
+    pub fn lists(&mut self, kind: &str, old: &[Output], new: &[Output]) {
+        for index in 0..old.len().max(new.len()) {
+            let name = format!("{kind} {}", index + 1);
+            match (old.get(index), new.get(index)) {
+                (Some(old), Some(new)) if name == "request 1" => self.outputs("", old, new),
+                (Some(old), Some(new)) => self.outputs(&format!("{name} "), old, new),
+                (old, new) => self.values(&name, old.map(|one| &*one.title), new.map(|one| &*one.title)),
+            }
+        }
+    }
+
+    /// Compares how the calls ended, and what they would have stored.
+    pub fn results(&mut self, old: &Invoked, new: &Invoked) {
+        let [old_outcome, new_outcome] = [old, new].map(|call| {
+            let (word, _, after) = call.outcome.parts();
+            after.map_or(word.into(), |after| format!("{word} after {} ms", after.as_millis()))
+        });
+        if old_outcome != new_outcome {
+            let explained = |outcome: String, call: &Invoked| {
+                call.outcome.parts().1.map(|error| format!("{outcome}: {error}")).unwrap_or(outcome)
+            };
+            self.values("outcome", Some(&explained(old_outcome, old)), Some(&explained(new_outcome, new)));
+        }
+        self.bodies("checkpoint", old.saved.as_deref(), new.saved.as_deref());
+        let [old, new] = [old, new].map(|call| {
+            Vec::from_iter(call.published.iter().map(|draft| Output {
+                title: draft.topic.clone(),
+                fields: vec![
+                    ("topic", draft.topic.clone()),
+                    ("key", draft.key.clone().unwrap_or_default()),
+                    ("delay_ms", draft.delay.as_millis().to_string()),
+                ],
+                headers: draft.headers.clone(),
+                body: Some(draft.payload.clone().into_bytes()),
+            }))
+        });
+        self.lists("follow-up", &old, &new);
+    }
+
+    fn outputs(&mut self, prefix: &str, old: &Output, new: &Output) {
+        for ((name, old), (_, new)) in old.fields.iter().zip(&new.fields).filter(|(old, new)| old != new) {
+            // A broker drops duplicates by the `id`.
+            self.add(&format!("{prefix}{name}"), *name == "id", [old, new].map(|value| Some(value.clone())));
+        }
+        for name in
+            old.headers.keys().chain(new.headers.keys()).filter(|name| old.headers.get(*name) != new.headers.get(*name))
+        {
+            let values = [old, new]
+                .map(|output| output.headers.get(name).map(|value| shown_header(name, value, &Redactor::default())));
+            self.add(&format!("{prefix}header.{name}"), is_idempotency_header(name) || name == "webhook-id", values);
+        }
+        let is_form = |output: &Output| {
+            output.headers.get("content-type").is_some_and(|kind| kind.contains("x-www-form-urlencoded"))
+        };
+        let found = self.0.len();
+        if is_form(old) && is_form(new) {
+            let [old, new] = [old, new].map(|output| output.body.as_deref().map(form));
+            self.json(&format!("{prefix}body"), old.as_ref(), new.as_ref());
+        }
+        if self.0.len() == found {
+            self.bodies(&format!("{prefix}body"), old.body.as_deref(), new.body.as_deref());
+        }
+    }
+
+    /// JSON that differs only in its spacing or the order of its fields counts as equal.
+    fn bodies(&mut self, field: &str, old: Option<&[u8]>, new: Option<&[u8]>) {
+        let texts = [old, new]
+            .map(|body| body.map(|body| str::from_utf8(body).map_or_else(|_| binary::to_base64(body), Into::into)));
+        match texts.each_ref().map(|text| text.as_ref()?.parse::<ExactJson>().ok()) {
+            _ if old == new => {}
+            [Some(old), Some(new)] => self.json(field, Some(&old), Some(&new)),
+            _ => self.add(field, false, texts),
+        }
+    }
+
+    fn json(&mut self, field: &str, old: Option<&ExactJson>, new: Option<&ExactJson>) {
+        match (old, new) {
+            (Some(ExactJson::Object(old)), Some(ExactJson::Object(new))) => {
+                for name in BTreeSet::from_iter(old.keys().chain(new.keys())) {
+                    self.json(&format!("{field}.{name}"), old.get(name), new.get(name));
+                }
+            }
+            (Some(ExactJson::Array(old)), Some(ExactJson::Array(new))) => {
+                for index in 0..old.len().max(new.len()) {
+                    self.json(&format!("{field}[]"), old.get(index), new.get(index));
+                }
+            }
+            _ => {
+                self.values(field, old.map(ExactJson::normalized).as_deref(), new.map(ExactJson::normalized).as_deref())
+            }
+        }
+    }
+
+    pub fn values(&mut self, field: &str, old: Option<&str>, new: Option<&str>) {
+        if old != new {
+            let name = field.to_lowercase().replace(['-', '_'], "");
+            let is_key = name.ends_with("idempotencykey") || name.ends_with("deduplicationid");
+            let shown = |value: &str| if is_credential_name(field) { MASK } else { value }.to_owned();
+            self.add(field, is_key, [old.map(shown), new.map(shown)]);
+        }
+    }
+
+    fn add(&mut self, field: &str, is_idempotency_key: bool, values: [Option<String>; 2]) {
+        let shown = |text: &str| one_line(&Redactor::default().redact_content(text), VALUE_CHARS_MAX);
+        self.0.entry(field.into()).or_insert_with(|| {
+            let [old, new] = values.map(|value| value.as_deref().map(shown));
+            Difference { field: one_line(&redact::text(field), VALUE_CHARS_MAX), is_idempotency_key, old, new }
+        });
+    }
+}
+
+fn form(body: &[u8]) -> ExactJson {
+    let text = String::from_utf8_lossy(body);
+    ExactJson::of(BTreeMap::from_iter(text.split('&').filter_map(|pair| pair.split_once('='))))
+}

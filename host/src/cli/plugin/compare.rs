@@ -1,0 +1,66 @@
+//! `outboxd plugin try NEW --against OLD`: shows what a new version would have done differently.
+
+use std::path::Path;
+
+use anyhow::ensure;
+use outboxd_admin::operations::compare::{Comparison, Group, choose, compare};
+use outboxd_admin::operations::filter::Query;
+use outboxd_core::one_line;
+use outboxd_store::OutboxAdmin;
+
+use super::args::TryArgs;
+use super::{AbsentSecrets, Compile, load_content, read};
+use crate::cli::filters::whole_ids;
+use crate::cli::options::Global;
+use crate::cli::{output, settings};
+
+pub async fn run(
+    global: &Global,
+    store: &dyn OutboxAdmin,
+    query: Query,
+    old: &Path,
+    args: &TryArgs,
+) -> anyhow::Result<()> {
+    let config = settings::load_plain(global)?;
+    // The topics of a subscriber's copies contain its name, so both versions run under the old one.
+    let (name, old_content) = read(old)?;
+    let (_, new_content) = read(&args.file)?;
+    let load =
+        |file, content| load_content(&config, file, &name, content, vec![], AbsentSecrets::Replaced, Compile::Cached);
+    let old = load(old, old_content).await?;
+    let new = load(&args.file, new_content).await?;
+    let ids = if args.ids.is_empty() {
+        choose(store, &old, query, args.limit as usize).await?
+    } else {
+        whole_ids(store, &args.ids).await?
+    };
+    let comparison = compare(store, &old, &new, &ids).await?;
+    if args.json {
+        output::json(&comparison)?;
+    } else {
+        print(&comparison);
+    }
+    ensure!(!ids.is_empty(), "nothing could be compared: no message of the plugin {name:?} matches");
+    ensure!(comparison.different == 0, "the versions differ");
+    ensure!(comparison.same > 0, "nothing could be compared");
+    Ok(())
+}
+
+fn print(Comparison { same, different, differences, not_compared }: &Comparison) {
+    for Group { difference, count, example } in differences {
+        let heading = format!("`{}` differs in {count} of {}", difference.field, same + different);
+        match difference.is_idempotency_key {
+            true => output::line(output::red(&format!("{heading}: with a new idempotency key, a retry may act twice"))),
+            false => output::line(heading),
+        }
+        output::line(format!("    message  {example}"));
+        for (name, value) in [("old", &difference.old), ("new", &difference.new)] {
+            output::line(format!("    {name}      {}", value.as_deref().unwrap_or("(absent)")));
+        }
+    }
+    for (why, count) in not_compared {
+        output::line(output::yellow(&format!("{count} not compared: {}", one_line(why, 500))));
+    }
+    let skipped: usize = not_compared.values().sum();
+    output::line(format!("{same} same, {different} different, {skipped} not compared; nothing was sent"));
+}

@@ -12,8 +12,10 @@ use outboxd::admin::{Admin, router};
 use outboxd::metrics::{Metered, Recent};
 use outboxd::plugin::{CanaryInfo, LimitsInfo, PluginInfo};
 use outboxd_core::{AttemptRecord, Clues, Lane, OnDead, Order, Reason, Settlement, Transition};
-use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _, StoreError};
+use outboxd_store::{MemoryMessage, MemoryStore, OutboxAdmin as _, OutboxStore as _, Store, StoreError, StoreOptions};
+use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::repository;
+use outboxd_test_support::stage::Stage;
 use outboxd_test_support::tools::tool;
 use serde_json::{Value, json};
 use tower::ServiceExt as _;
@@ -97,6 +99,28 @@ async fn exchange(admin: &Admin, path: &str, body: Option<Value>, header: Option
     json!({ "method": method, "url": path, "request": body, "status": head.status.as_u16(), "type": media_type, "body": text })
 }
 
+/// Calls the routes that the store in memory does not serve, with a recorded attempt and a recipient.
+async fn on_a_database() -> Vec<Value> {
+    let stage = Stage::sqlite();
+    let target = Receiver::start();
+    target.answer(|_| Answer::status(410).body("gone"));
+    let manifest =
+        "component = 'builtin:webhook'\nsubscribe = ['orders']\nrecord = 'full'\ngrants.hosts = ['http://127.0.0.1:*']";
+    std::fs::write(stage.plugins().join("crm.toml"), format!("{manifest}\nsettings.url = '{}'", target.url("/")))
+        .unwrap();
+    let original = stage.publish("orders", "{}");
+    stage.outboxd(&["run", "--once"]).ok();
+    let id = stage.show(&original)["copies"][0]["id"].as_str().unwrap().to_owned();
+    let store = Store::connect(&StoreOptions { url: stage.database.clone(), ..StoreOptions::default() }).await.unwrap();
+    let admin = admin(store.admin, vec![], vec![]);
+    vec![
+        exchange(&admin, "/api/messages", None, None).await,
+        exchange(&admin, &format!("/api/messages/{id}"), None, None).await,
+        exchange(&admin, "/api/repair", Some(json!({ "id": id, "payload": "7" })), None).await,
+        exchange(&admin, "/api/erase", Some(json!({ "topic": "orders" })), None).await,
+    ]
+}
+
 #[tokio::test]
 #[ignore = "needs another language; tests/all clients runs it"]
 async fn real_responses_of_every_route_validate() {
@@ -130,6 +154,7 @@ async fn real_responses_of_every_route_validate() {
             exchanges.push(exchange(&admin, path, body.clone(), None).await);
         }
     }
+    exchanges.extend(on_a_database().await);
     let foreign = Some(("origin", "http://elsewhere.example"));
     exchanges.push(exchange(&admin, "/api/topics/actions/pause", Some(json!({ "topic": "a" })), foreign).await);
 

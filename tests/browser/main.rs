@@ -1,5 +1,6 @@
 //! The admin page in a real browser: every action, hostile text, and requests of other sites.
 
+mod events;
 mod proxies;
 mod story;
 mod walk;

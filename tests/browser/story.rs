@@ -9,7 +9,7 @@ use outboxd_test_support::incidents::a_chain_of_plugins;
 use outboxd_test_support::incidents::a_delivered_and_a_dead_charge;
 use outboxd_test_support::stage::Stage;
 
-fn assert_shows(browser: &mut Browser, parts: &[&str]) {
+pub fn assert_shows(browser: &mut Browser, parts: &[&str]) {
     let text = browser.text();
     for part in parts {
         assert!(text.contains(part), "{part}: {text}");
@@ -40,8 +40,8 @@ fn links_lead_from_a_redriven_message_to_a_dead_copy_which_a_filter_discards() {
     let story = browser.evaluate(&api);
     assert!(story["plugin"] == "verbs" && story["follow_ups"][0]["topic"] == "next", "{story}");
     browser.press("[aria-label=Follow-ups] a");
-    assert_shows(&mut browser, &["Copied to its subscribers, but 1 copy is dead.", "Caused by\nverbs", "lake/next"]);
-    browser.press("[aria-label=Copies] li:has(.bad) a");
+    assert_shows(&mut browser, &["1 of 2 delivered, 1 dead", "Caused by\nverbs", "lake/next"]);
+    browser.press("[aria-label=Recipients] li:has(.bad) a");
     assert_shows(&mut browser, &["Copy of\nnext", "plugin\ncrm"]);
 
     browser.open(&format!("{site}/messages?state=dead&topic=crm/next"));

@@ -44,6 +44,7 @@ mod production;
 mod promises;
 mod publish_mysql;
 mod readme;
+mod records;
 mod redaction;
 mod replay;
 mod restores;

@@ -8,6 +8,8 @@ use outboxd_store::{MessageDetail, OutboxAdmin, Search, StoreError};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
+use super::attempts::history;
+
 /// The newest messages that are examined for a delivered one of a topic.
 const WINDOW: u32 = 50_000;
 /// Most delivered messages whose history is read.
@@ -81,10 +83,7 @@ impl Simulated {
             }
             (Body::Empty | Body::Given(_), _) => return Ok(Ok(vec![self.reply(200, None)])),
             (_, Some(known)) => known.clone(),
-            (Body::Of(id), None) => match store.show(*id).await? {
-                Some(message) => Sample::of(&message),
-                None => Err(format!("there is no message {id}")),
-            },
+            (Body::Of(id), None) => Sample::load(store, *id).await?,
             (Body::OfDelivered, None) => Sample::of_topic(store, topic).await?,
         };
         self.samples.insert(topic.into(), sample.clone());
@@ -115,10 +114,9 @@ impl Sample {
         let search = Search { states: vec![State::Delivered], topics: vec![topic.into()], ..Search::default() };
         let mut first_error = None;
         for id in store.scan(&search, WINDOW, CANDIDATES_MAX).await?.ids {
-            match store.show(id).await?.as_ref().map(Sample::of) {
-                Some(Ok(sample)) => return Ok(Ok(sample)),
-                Some(Err(why)) => first_error = first_error.or(Some(why)),
-                None => {}
+            match Sample::load(store, id).await? {
+                Ok(sample) => return Ok(Ok(sample)),
+                Err(why) => first_error = first_error.or(Some(why)),
             }
         }
         let none = || {
@@ -127,6 +125,18 @@ impl Sample {
             )
         };
         Ok(Err(first_error.unwrap_or_else(none)))
+    }
+
+    async fn load(store: &dyn OutboxAdmin, id: MessageId) -> Result<Result<Sample, String>, StoreError> {
+        let Some(mut message) = store.show(id).await? else { return Ok(Err(format!("there is no message {id}"))) };
+        // A full record has the rest of a response that its entry has truncated.
+        for (details, entry) in history(store, id, &message).await?.into_iter().zip(&mut message.history) {
+            let start = entry.response.as_deref().and_then(|response| response.strip_suffix('…'));
+            let mut responses = details.transcript.exchanges.into_iter().filter_map(|exchange| exchange.response);
+            let longer = responses.rfind(|response| start.is_some_and(|start| response.starts_with(start)));
+            entry.response = longer.or(entry.response.take());
+        }
+        Ok(Sample::of(&message))
     }
 
     fn of(message: &MessageDetail) -> Result<Sample, String> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use outboxd_core::failure::{Carryover, Wait};
+use outboxd_core::transcript::Transcript;
 use outboxd_core::{
     ERROR_BYTES_MAX, LeaseId, MessageId, Order, Rest, RestCause, Settlement, State, Transition, safe_text,
 };
@@ -21,6 +22,17 @@ const HISTORY_LOG_BYTES_MAX: usize = 2200;
 const HISTORY_ERROR_BYTES_MAX: usize = 1024;
 const HISTORY_RESPONSE_BYTES_MAX: usize = 256;
 const HISTORY_DIGEST_BYTES_MAX: usize = 100;
+
+/// The bounds of a record. Each attempt rewrites the history, so a long series of retries gets the small one.
+const RECORD_BYTES_MAX: usize = 32 << 10;
+const REPEATED_RECORD_BYTES_MAX: usize = 6 << 10;
+const DETAILED_RETRIES: u32 = 3;
+
+/// What is left of a record that the database has rejected, or for which its statement has no room.
+const BARE_RECORD_BYTES_MAX: usize = 380;
+
+/// All records of one statement. MySQL takes them in hexadecimal, and may accept only 16 MiB.
+const STATEMENT_RECORD_BYTES_MAX: usize = 4 << 20;
 
 /// A pseudo-state for a message that its settlement deletes.
 pub(crate) const DELETED: &str = "deleted";
@@ -75,6 +87,8 @@ pub(crate) struct Entry {
     log: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     copies: Option<usize>,
+    #[serde(flatten)]
+    transcript: Transcript,
 }
 
 impl Change {
@@ -103,6 +117,10 @@ impl Change {
         let record = &settlement.record;
         let clues = record.clues.as_deref().cloned().unwrap_or_default();
         let short = |text: &str, bytes_max| safe_text(text, bytes_max);
+        let response = record.response_excerpt.as_deref().map(|text| short(text, HISTORY_RESPONSE_BYTES_MAX));
+        let mut transcript = note.map(|note| note.transcript.clone()).unwrap_or_default();
+        transcript.compact(record.http_status, response.as_deref());
+        transcript.fit(record_bytes_max(settlement));
         Change {
             id: settlement.id,
             lease_id: settlement.lease_id,
@@ -122,7 +140,8 @@ impl Change {
                 reason: cause.map(|(reason, _)| reason.as_str()),
                 error: cause.map(|(_, error)| short(error, HISTORY_ERROR_BYTES_MAX)),
                 http_status: record.http_status,
-                response: record.response_excerpt.as_deref().map(|text| short(text, HISTORY_RESPONSE_BYTES_MAX)),
+                response,
+                transcript,
                 digest: record.digest.as_deref().map(|text| short(text, HISTORY_DIGEST_BYTES_MAX)),
                 request: clues.request,
                 unanswered: clues.unanswered,
@@ -151,6 +170,15 @@ impl Change {
         for text in texts.into_iter().flatten() {
             *text = ascii(text, chars_max);
         }
+        for exchange in &mut self.entry.transcript.exchanges {
+            exchange.drop_content();
+            exchange.drop_response();
+            // The entry's response may just have changed.
+            exchange.cut |= exchange.same && self.entry.response.is_some();
+            exchange.failure.iter_mut().for_each(|failure| failure.error.clear());
+            exchange.to = ascii(&exchange.to, chars_max);
+        }
+        self.entry.transcript.fit(BARE_RECORD_BYTES_MAX);
         self
     }
 
@@ -188,7 +216,19 @@ impl Change {
         let mut changes: Vec<_> =
             settlements.iter().map(|settlement| Change::new(settlement, on_delivered, notes)).collect();
         changes.sort_by_cached_key(|change| change.id);
+        if changes.iter().map(|change| change.entry.transcript.bytes()).sum::<usize>() > STATEMENT_RECORD_BYTES_MAX {
+            let share = (STATEMENT_RECORD_BYTES_MAX / changes.len()).max(BARE_RECORD_BYTES_MAX);
+            changes.iter_mut().for_each(|change| change.entry.transcript.fit(share));
+        }
         changes
+    }
+}
+
+fn record_bytes_max(settlement: &Settlement) -> usize {
+    match settlement.transition {
+        Transition::Released { .. } => REPEATED_RECORD_BYTES_MAX,
+        Transition::Pending { .. } if settlement.record.attempt.0 > DETAILED_RETRIES => REPEATED_RECORD_BYTES_MAX,
+        _ => RECORD_BYTES_MAX,
     }
 }
 

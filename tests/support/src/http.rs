@@ -8,10 +8,24 @@ use crate::wait_for;
 
 /// Sends a GET and returns head and body, or an empty string if nothing listens.
 pub fn get(address: &str, path: &str) -> String {
+    send(address, &format!("GET {path}"), "\r\n")
+}
+
+/// Posts JSON, and returns head and body.
+pub fn post(address: &str, path: &str, json: &serde_json::Value) -> String {
+    let body = json.to_string();
+    send(
+        address,
+        &format!("POST {path}"),
+        &format!("content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}", body.len()),
+    )
+}
+
+fn send(address: &str, start: &str, rest: &str) -> String {
     let mut response = String::new();
     if let Ok(mut stream) = TcpStream::connect(address) {
         stream.set_read_timeout(Some(PATIENCE)).expect("set");
-        let request = format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
+        let request = format!("{start} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n{rest}");
         stream.write_all(request.as_bytes()).expect("sent");
         stream.read_to_string(&mut response).expect("a response");
     }

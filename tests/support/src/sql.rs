@@ -25,6 +25,31 @@ pub fn number(database: &str, sql: &str) -> i64 {
     Session::open(database).and_then(|mut session| session.number(sql)).expect("the query succeeds")
 }
 
+/// Returns the rows of every table, one on each line after the table's name.
+pub fn dump(database: &str) -> String {
+    let columns = match database.split(':').next() {
+        Some("sqlite") => {
+            "select t.name, c.name from sqlite_schema as t, pragma_table_info(t.name) as c where t.type = 'table'"
+        }
+        Some("mysql") => {
+            "select table_name, column_name from information_schema.columns where table_schema = database()"
+        }
+        _ => "select table_name::text, column_name::text from information_schema.columns where table_schema = 'public'",
+    };
+    let mut session = Session::open(database).expect("a connection");
+    let mut tables = std::collections::BTreeMap::<String, Vec<String>>::new();
+    let quote = if database.starts_with("mysql") { '`' } else { '"' };
+    for (table, column) in session.pairs(columns) {
+        tables.entry(table).or_default().push(format!("{quote}{column}{quote}"));
+    }
+    let mut lines = Vec::new();
+    for (table, columns) in tables {
+        let rows = session.pairs(&format!("select '{table}', concat_ws(' ', {}) from {table}", columns.join(", ")));
+        lines.extend(rows.into_iter().map(|(table, row)| format!("{table} {}", row.replace('\n', " "))));
+    }
+    lines.join("\n")
+}
+
 /// A connection to any of the three databases.
 pub struct Session {
     connection: Connection,
@@ -61,6 +86,15 @@ impl Session {
     pub fn execute(&mut self, sql: &str) -> sqlx::Result<()> {
         on_connection!(self, |connection| async {
             sqlx::raw_sql(AssertSqlSafe(sql)).execute(connection).await.map(drop)
+        })
+    }
+
+    fn pairs(&mut self, sql: &str) -> Vec<(String, String)> {
+        use sqlx::Row as _;
+        let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+        on_connection!(self, |connection| async {
+            let rows = sqlx::query(AssertSqlSafe(sql)).fetch_all(connection).await.expect("the query succeeds");
+            rows.iter().map(|row| (text(row.get_unchecked(0)), text(row.get_unchecked(1)))).collect()
         })
     }
 

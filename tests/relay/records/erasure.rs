@@ -1,0 +1,156 @@
+//! Secrets and a person's address are planted everywhere. No secret is stored, and an erasure leaves only a follow-up.
+
+use outboxd_test_support::http::{get, post, wait_until};
+use outboxd_test_support::receiver::Answer;
+use outboxd_test_support::sql::{dump, execute, number};
+use outboxd_test_support::stage::PATIENCE;
+use outboxd_test_support::wait_for;
+use serde_json::json;
+
+use super::*;
+
+crate::on_every_database! {
+    no_secret_is_stored_and_an_erasure_leaves_only_a_follow_up,
+}
+
+/// Without a digit or an `@`, a cause keeps it as it is.
+const NAME: &str = "erika.muster";
+const ADDRESS: &str = "erika.muster@example.com";
+
+/// Every secret contains `canary`.
+const HANDLER: &str = r#"const read = o.readSecret('READ');
+    const token = o.post(url + '/login', { client_secret: 'canary-in-a-field', link: 'https://a.example/f?token=canary-link1' }).json().access_token;
+    const headers = { authorization: `Bearer ${o.secret('KEY')}`, 'x-read': read, 'x-echo': token, 'X-Shop-Api-Key': 'canary-written1', 'x-to': data.to };
+    o.request('POST', url + '/quiet', { 'x-hub-signature-256': 'canary-signature' }, new Uint8Array([0, ...new TextEncoder().encode(read)]));
+    o.post(url + '/quiet', { assertion: o.signJwt({ sub: 'a' }, { secret: 'KEY', algorithm: 'HS256' }) });
+    o.post(`${url}/${data.to}/${read}?key=${o.secret('KEY')}`, { ...data, [read]: [btoa(read), encodeURIComponent(read)] }, headers);
+    o.log(read, token, data.to);
+    o.save(data);
+    if (data.fails) throw o.cancel(`no account for ${data.to.split('@')[0]}: ${data.to} ${read}`);
+    o.publish('receipts', data);"#;
+
+fn plant(stage: &Stage, target: &Receiver) {
+    target.answer(|request| match request.path.as_str() {
+        "/in/login" => {
+            Answer::status(200).header("set-cookie", "id=canary-cookie").body(r#"{"access_token": "canary-token-1"}"#)
+        }
+        "/in/quiet" => Answer::status(204),
+        path => Answer::status(if path.starts_with("/in") { 200 } else { 500 }).header("x-path", path).body(format!(
+            "{} {path} {:?}",
+            request.json(),
+            request.headers
+        )),
+    });
+    write(stage, "key", "canary-key-0123456789-0123456789-0123");
+    write(stage, "read", "canary+read=9876543210");
+    stage.configure("read_secrets = ['READ']\n[secrets]\nKEY.file = 'key'\nREAD.file = 'read'");
+    let grants =
+        "grants.read_secrets = ['READ']\ngrants.secrets.KEY = ['http://127.0.0.1:*']\ngrants.publish = ['receipts']";
+    manifest(
+        stage,
+        "plugins/mail",
+        target,
+        &format!("{FULL}subscribe = ['orders']\nordered = true\nretry.dead_letter_topic = 'dead'\n{grants}"),
+    );
+    handler(stage, "plugins/mail", HANDLER);
+    super::events::hooks(stage, target, &[], FULL);
+    run(
+        stage,
+        &format!(
+            "endpoints add acme {} --header x-own=canary-endpoint",
+            target.url("/hook/canary0123456789abcdefgh?t=canary123")
+        ),
+    );
+
+    let values = format!(r#"'orders', '{ADDRESS}', '{{"to": "{ADDRESS}"}}', '{ADDRESS}', '{{"tenant": "acme"}}'"#);
+    execute(
+        &stage.database,
+        &match stage.database.split(':').next() {
+            Some("sqlite") => {
+                format!("insert into outbox_replace (topic, replace_key, payload, key, headers) values ({values})")
+            }
+            Some("mysql") => format!("begin; call outbox_replace({values}, null, null, null); commit"),
+            _ => format!("begin; select outbox_replace({values}); commit"),
+        },
+    );
+    let payload = json!({ "to": ADDRESS, "fails": true });
+    run(
+        stage,
+        &format!(
+            "publish orders --key {ADDRESS} --dedup-key {ADDRESS} --header tenant=acme --header to={ADDRESS} --payload {payload}"
+        ),
+    );
+    run(stage, &format!("redrive --key {ADDRESS} --header to={ADDRESS} --text {NAME}"));
+}
+
+fn tables_with<'a>(dump: &'a str, text: &str) -> Vec<&'a str> {
+    let mut tables =
+        Vec::from_iter(dump.lines().filter(|row| row.contains(text)).filter_map(|row| row.split(' ').next()));
+    tables.dedup();
+    tables
+}
+
+fn no_secret_is_stored_and_an_erasure_leaves_only_a_follow_up(stage: Stage) {
+    let target = Receiver::start();
+    plant(&stage, &target);
+    let relay = stage.relay();
+    let unfinished =
+        "select count(*) from outbox where topic not in ('dead', 'receipts') and state not in ('delivered', 'dead')";
+    assert!(wait_for(PATIENCE, || number(&stage.database, unfinished) == 0), "{}", run(&stage, "ls"));
+    relay.terminate();
+
+    let before = dump(&stage.database);
+    assert_eq!(tables_with(&before, "canary"), ["outbox_endpoints"], "{before}");
+    let jwt =
+        target.received().iter().find_map(|request| request.json()["assertion"].as_str().map(String::from)).unwrap();
+    for encoded in ["Y2FuYXJ5K3Jl", jwt.rsplit('.').next().unwrap()] {
+        assert!(!before.contains(encoded), "{encoded}: {before}");
+    }
+    assert_contains(&before, &["Bearer {{secret:KEY}}"]);
+    assert_contains(
+        &tables_with(&before, NAME).join(" "),
+        &["_endpoints", "_interventions", "_keys", "_replacements", "_tallies"],
+    );
+
+    // An open connection keeps SQLite from deleting the WAL when the command ends.
+    let mut application = outboxd_test_support::sql::Session::open(&stage.database).unwrap();
+    application.execute("update outbox set attempts = attempts + 1").unwrap();
+    let erased = stage.outboxd(&["purge", "--key", ADDRESS, "--yes"]);
+
+    assert!(erased.status.success() && !erased.stderr.contains("may remain"), "{}", erased.stderr);
+    assert!(std::fs::read(stage.path().join("outbox.db-wal")).unwrap_or_default().is_empty());
+    let after = dump(&stage.database);
+    let left = Vec::from_iter(after.lines().filter(|row| row.contains(NAME)));
+    assert!(matches!(left[..], [row] if row.contains(" receipts ")), "{left:#?}");
+}
+
+#[test]
+fn the_api_erases_and_a_running_relay_forgets_the_errors() {
+    let stage = Stage::any();
+    stage.install_verbs("");
+    for name in ["somebody.else", NAME] {
+        run(&stage, &format!("publish verbs --key {name} --payload {}", json!({ "do": "cancel", "reason": name })));
+    }
+    let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
+    let admin = relay.admin();
+    wait_until(&admin, "/api/failures", NAME);
+    let erase = |request| post(&admin, "/api/erase", &request);
+
+    for request in [
+        json!({}),
+        json!({ "key": "" }),
+        json!({ "topic": "verbs", "key": null }),
+        json!({ "topic": "ver*" }),
+        json!({ "tenant": "acme" }),
+    ] {
+        assert_contains(&erase(request), &["400 Bad Request"]);
+    }
+    assert_contains(&erase(json!({ "key": NAME, "dry_run": true })), &[r#""count":1,"changed":0"#]);
+    assert_contains(&erase(json!({ "key": NAME })), &[r#""count":1,"changed":1"#]);
+
+    assert!(wait_for(PATIENCE, || !get(&admin, "/api/failures").contains(NAME)));
+    let shown = ["/", "/failures", "/api/causes", "/api/plugins"].map(|path| get(&admin, path)).concat()
+        + &dump(&stage.database);
+    assert!(!shown.contains(NAME), "{shown}");
+    assert_contains(&get(&admin, "/api/activity"), &["cancelled: somebody.else", "cancelled (erased "]);
+}

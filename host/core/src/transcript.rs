@@ -198,6 +198,13 @@ impl Exchange {
     fn bytes(&self) -> usize {
         /// Covers the names and the numbers of an exchange, or of its content.
         const FIXED_BYTES: usize = 140;
+        const SHORT_LINE_BYTES: usize = 100;
+        // A delivered webhook has only its request line, in which no escape is longer than two bytes.
+        if let Exchange { to, broker: None, failure: None, response: None, content: None, .. } = self
+            && to.len() <= SHORT_LINE_BYTES
+        {
+            return FIXED_BYTES + 2 * to.len();
+        }
         let failure = self.failure.iter().flat_map(|failure| [&failure.kind, &failure.error]);
         let texts = failure.chain([&self.to]).chain(&self.broker).chain(&self.response);
         let content =

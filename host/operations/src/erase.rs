@@ -32,28 +32,34 @@ pub struct Matches {
 impl Erasure {
     /// Reads the whole outbox. `progress` gets the number of matches so far.
     pub async fn find(&self, store: &dyn OutboxAdmin, progress: &(dyn Fn(u64) + Sync)) -> Result<Matches, StoreError> {
+        self.visit(store, progress, &mut |_| {}).await
+    }
+
+    /// Like [`Self::find`], and shows each match to `visit`, perhaps more than once.
+    pub(super) async fn visit(
+        &self,
+        store: &dyn OutboxAdmin,
+        progress: &(dyn Fn(u64) + Sync),
+        visit: &mut (dyn FnMut(&Linked) + Send),
+    ) -> Result<Matches, StoreError> {
         let mut matches = Matches::default();
         for search in self.searches() {
             let mut scan = Scan::new(store, &search.into(), None).await?;
             while let Some(ids) = scan.next(usize::MAX).await? {
                 for ids in ids.chunks(BATCH as usize) {
-                    self.add(store, ids, &mut matches).await?;
+                    for message in Linked::load(store, ids, Extent::CAUSES).await? {
+                        let summary = &message.listed.summary;
+                        if self.matches(&summary.topic, summary.key.as_deref(), &message.headers) {
+                            if message.is_finished() { &mut matches.finished } else { &mut matches.waiting }
+                                .insert(message.id);
+                            visit(&message);
+                        }
+                    }
                 }
                 progress((matches.finished.len() + matches.waiting.len()) as u64);
             }
         }
         Ok(matches)
-    }
-
-    async fn add(&self, store: &dyn OutboxAdmin, ids: &[MessageId], matches: &mut Matches) -> Result<(), StoreError> {
-        for Linked { id, listed, headers } in Linked::load(store, ids, Extent::CAUSES).await? {
-            let message = listed.summary;
-            if self.matches(&message.topic, message.key.as_deref(), &headers) {
-                let is_finished = matches!(message.state.parse(), Ok(State::Delivered | State::Dead));
-                if is_finished { &mut matches.finished } else { &mut matches.waiting }.insert(id);
-            }
-        }
-        Ok(())
     }
 
     /// Returns searches that together find at least the matches.

@@ -12,7 +12,7 @@ use super::bulk::{Broken, Done};
 use super::erase::{Erasure, erase};
 use super::fields::PAYLOADS_AT_ONCE;
 use super::linked::Linked;
-use super::remnants::Remnants;
+use super::remnants::{Owners, Remnants};
 use super::{OperationError, find};
 
 /// An event can be copied for a subscriber and then for an endpoint while it is being erased.
@@ -38,6 +38,7 @@ pub struct ToErase {
     matches: Vec<MessageId>,
     /// Dead-letter events. They go in any state, since nothing would lead to them afterwards.
     events: Vec<MessageId>,
+    owners: Owners,
     /// The matches that wait or are in flight, whether or not they are included.
     pub waiting: u64,
 }
@@ -87,7 +88,7 @@ impl ErasePlan {
         let mut changed = 0;
         for _ in 0..PASSES_MAX {
             let before = changed;
-            remnants.note(store, &found.matches).await.map_err(|error| Broken { changed, error })?;
+            remnants.note(store, &found.matches, &found.owners).await.map_err(|error| Broken { changed, error })?;
             if self.includes_waiting || found.waiting == 0 {
                 remnants.note_replace_keys(&found.matches);
             }
@@ -104,11 +105,17 @@ impl ErasePlan {
     }
 
     async fn find(&self, store: &dyn OutboxAdmin, progress: Progress<'_>) -> Result<ToErase, StoreError> {
-        let found = self.filter.find(store, progress).await?;
+        let mut owners = Owners::default();
+        let mut note = |message: &Linked| {
+            if self.includes_waiting || message.is_finished() {
+                owners.note(message);
+            }
+        };
+        let found = self.filter.visit(store, progress, &mut note).await?;
         let mut matches = found.finished;
         matches.extend(found.waiting.iter().filter(|_| self.includes_waiting));
         let events = self.dead_letter_events(store, &matches).await?;
-        Ok(ToErase { matches: Vec::from_iter(matches), events, waiting: found.waiting.len() as u64 })
+        Ok(ToErase { matches: Vec::from_iter(matches), events, owners, waiting: found.waiting.len() as u64 })
     }
 
     async fn dead_letter_events(

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use outboxd_core::{Lineage, MessageId};
+use outboxd_core::{Lineage, MessageId, State};
 use outboxd_store::{Extent, Listed, OutboxAdmin, StoreError};
 
 use super::bulk::BATCH;
@@ -26,6 +26,10 @@ impl Linked {
             }
         }
         Ok(messages)
+    }
+
+    pub fn is_finished(&self) -> bool {
+        matches!(self.listed.summary.state.parse(), Ok(State::Delivered | State::Dead))
     }
 
     pub fn header(&self, name: &str) -> Option<&str> {

@@ -17,6 +17,22 @@ use super::linked::Linked;
 /// The most entries of the audit log that are read, newest first.
 const AUDIT_ENTRIES_MAX: u32 = 100_000;
 
+/// The keys and the endpoints of some messages.
+#[derive(Default)]
+pub(super) struct Owners {
+    keys: BTreeSet<String>,
+    endpoints: BTreeSet<String>,
+}
+
+impl Owners {
+    pub fn note(&mut self, message: &Linked) {
+        match message.lineage() {
+            Lineage::EndpointCopy { endpoint, .. } => _ = self.endpoints.insert(endpoint.into()),
+            _ => self.keys.extend(message.listed.summary.key.clone()),
+        }
+    }
+}
+
 /// What leads from the messages of an erasure to their remnants. It is collected before they are deleted.
 #[derive(Default)]
 pub(super) struct Remnants {
@@ -48,21 +64,27 @@ impl Remnants {
         Ok(Remnants { is_personal: true, keys, headers, audit_log, unrelated_texts, ..Remnants::default() })
     }
 
-    pub async fn note(&mut self, store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<(), StoreError> {
+    pub async fn note(
+        &mut self,
+        store: &dyn OutboxAdmin,
+        ids: &[MessageId],
+        owners: &Owners,
+    ) -> Result<(), StoreError> {
+        self.endpoints.extend(owners.endpoints.iter().cloned());
+        self.keys.extend(owners.keys.iter().filter(|_| self.is_personal).cloned());
         for ids in ids.chunks(PAYLOADS_AT_ONCE) {
-            for message in Linked::load(store, ids, Extent::ROWS).await? {
-                let summary = &message.listed.summary;
-                match message.lineage() {
-                    Lineage::EndpointCopy { endpoint, .. } => _ = self.endpoints.insert(endpoint.into()),
-                    _ => self.keys.extend(summary.key.clone().filter(|_| self.is_personal)),
-                }
-                let headers = message.headers.iter().map(|(_, value)| value);
-                headers.chain(&summary.key).chain(&summary.last_error).for_each(|text| self.note_text(text));
+            if self.unrelated_texts.is_empty() {
+                break;
             }
-            if !self.unrelated_texts.is_empty() {
-                let payloads = store.contents()?.payloads(ids).await?;
-                payloads.values().for_each(|payload| self.note_text(&String::from_utf8_lossy(payload)));
+            for Linked { listed, headers, .. } in Linked::load(store, ids, Extent::ROWS).await? {
+                let headers = headers.iter().map(|(_, value)| value);
+                headers
+                    .chain(&listed.summary.key)
+                    .chain(&listed.summary.last_error)
+                    .for_each(|text| self.note_text(text));
             }
+            let payloads = store.contents()?.payloads(ids).await?;
+            payloads.values().for_each(|payload| self.note_text(&String::from_utf8_lossy(payload)));
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::failure::{Carryover, Position, Previous, Sleeper, Wait};
+use outboxd_core::transcript::Transcript;
 use outboxd_core::{Checkpoint, Claim, Draft, Held, Lane, LeaseStatus, MessageId, Settlement};
 
 use crate::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
@@ -25,8 +26,9 @@ pub struct Note {
     pub carryover: Carryover,
     /// The events to publish for a dead letter.
     pub events: Vec<Draft>,
-    /// The last lines that the handler of a failed attempt has logged.
+    /// The last lines that the handler has logged.
     pub log: Option<String>,
+    pub transcript: Transcript,
 }
 
 /// The notes of those results that have one.

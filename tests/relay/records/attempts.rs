@@ -84,6 +84,22 @@ fn a_table_that_rejects_the_bodies_still_gets_the_result_and_the_destination() {
 }
 
 #[test]
+fn a_table_that_rejects_any_record_still_gets_the_result() {
+    let stage = Stage::sqlite();
+    execute(
+        &stage.database,
+        "create trigger strict after update on outbox when new.history like '%POST%' begin select raise(abort, 'no'); end",
+    );
+    let target = Receiver::start();
+    manifest(&stage, "plugins/orders", &target, WEBHOOK);
+    let id = stage.publish("orders", "{}");
+
+    run(&stage, "run --once");
+
+    assert_eq!(stage.show(&id)["state"], "delivered");
+}
+
+#[test]
 fn a_full_record_is_shown_by_every_command_and_makes_a_passing_test_case() {
     let stage = Stage::any();
     let target = Receiver::start();

@@ -23,7 +23,7 @@ const HANDLER: &str = r#"const read = o.readSecret('READ');
     const headers = { authorization: `Bearer ${o.secret('KEY')}`, 'x-read': read, 'x-echo': token, 'X-Shop-Api-Key': 'canary-written1', 'x-to': data.to };
     o.request('POST', url + '/quiet', { 'x-hub-signature-256': 'canary-signature' }, new Uint8Array([0, ...new TextEncoder().encode(read)]));
     o.post(url + '/quiet', { assertion: o.signJwt({ sub: 'a' }, { secret: 'KEY', algorithm: 'HS256' }) });
-    o.post(`${url}/${data.to}/${read}?key=${o.secret('KEY')}`, { ...data, [read]: [btoa(read), encodeURIComponent(read)] }, headers);
+    o.post(`${url}/${data.to.split('@')[0]}/${read}?key=${o.secret('KEY')}`, { ...data, [read]: [btoa(read), encodeURIComponent(read)] }, headers);
     o.log(read, token, data.to);
     o.save(data);
     if (data.fails) throw o.cancel(`no account for ${data.to.split('@')[0]}: ${data.to} ${read}`);
@@ -70,7 +70,7 @@ fn plant(stage: &Stage, target: &Receiver) {
                 format!("insert into outbox_replace (topic, replace_key, payload, key, headers) values ({values})")
             }
             Some("mysql") => format!("begin; call outbox_replace({values}, null, null, null); commit"),
-            _ => format!("begin; select outbox_replace({values}); commit"),
+            _ => format!("begin; create temp table orders (); select outbox_replace({values}); commit"),
         },
     );
     let payload = json!({ "to": ADDRESS, "fails": true });

@@ -38,9 +38,9 @@ pub fn dump(database: &str) -> String {
     };
     let mut session = Session::open(database).expect("a connection");
     let mut tables = std::collections::BTreeMap::<String, Vec<String>>::new();
-    let quote = if database.starts_with("mysql") { '`' } else { '"' };
+    let is_mysql = database.starts_with("mysql");
     for (table, column) in session.pairs(columns) {
-        tables.entry(table).or_default().push(format!("{quote}{column}{quote}"));
+        tables.entry(table).or_default().push(if is_mysql { format!("cast(`{column}` as binary)") } else { column });
     }
     let mut lines = Vec::new();
     for (table, columns) in tables {

@@ -54,7 +54,7 @@ pub async fn show(
         p #live-state data-live[is_live] { (progress) " " (sentence(&full.headline())) "." }
         div #live-waits data-live[is_live] { (waits) }
         div.split.even {
-            section #live-facts .panel.pad data-live[is_live] aria-label="Details" { (facts(story)) }
+            section #live-facts .panel.pad data-live[is_live] aria-label="Details" { (facts(story, if full.recipients.is_some() { "routed" } else { "delivered" })) }
             section #live-content .panel.pad data-live[is_live] aria-label="Content" { (content(story)) }
         }
         div #live-related data-live[is_live] { (related::parents(story)) (children) }
@@ -104,7 +104,7 @@ fn actions(summary: &MessageSummary) -> Markup {
     }
 }
 
-fn facts(story: &Story) -> Markup {
+fn facts(story: &Story, delivered: &str) -> Markup {
     let (message, summary) = (&story.message, &story.message.summary);
     let when = |name: &str, at: Option<i64>| html! { @if let Some(at) = at { dt { (name) } dd { (moment(at)) } } };
     html! {
@@ -122,7 +122,7 @@ fn facts(story: &Story) -> Markup {
             (when("due", story.due_at_ms))
             @if summary.state == "processing" { (when("lease expires", Some(summary.available_at_ms))) }
             (when("expires", summary.expires_at_ms))
-            (when("delivered", summary.delivered_at_ms))
+            (when(delivered, summary.delivered_at_ms))
             (when("dead since", summary.dead_at_ms))
         }
     }

@@ -66,6 +66,14 @@ async fn attempts(admin: &Admin, copy: &MessageSummary) -> Result<Markup, Proble
         @if records.len() > ATTEMPTS_MAX { p { a href=(url(format!("/messages/{id}"))) { "Earlier attempts" } } }
     };
     Ok(html! {
-        @if copy.state == "delivered" { details { summary { (counted(records.len() as u64, "attempt")) } (list) } } @else { (list) }
+        @if copy.state == "delivered" {
+            details {
+                summary {
+                    (counted(records.len() as u64, "attempt"))
+                    @if let Some(last) = records.last().and_then(|record| record.exchanges.last()) { ": " (text(&last.target(), 200)) }
+                }
+                (list)
+            }
+        } @else { (list) }
     })
 }

@@ -11,12 +11,12 @@ use crate::operations::story::{Children, Story};
 
 pub fn parents(story: &Story) -> Markup {
     html! {
-        @for (title, parent) in [("Copy of", &story.original), ("Caused by", &story.cause)] {
+        @for (title, parent, is_routed) in [("Copy of", &story.original, true), ("Caused by", &story.cause, false)] {
             @if let Some(parent) = parent {
                 h2 { (title) }
                 ul.rows.panel aria-label=(title) {
                     @match &parent.message {
-                        Some(message) => (row(message)),
+                        Some(message) => (row(message, is_routed)),
                         None => li { a.title href=(url(format!("/messages/{}", parent.id))) { code { (parent.id) } } span.hint { "no longer in the outbox" } },
                     }
                 }
@@ -30,7 +30,7 @@ pub fn children(children: &Children) -> Markup {
         @for (title, messages) in [("Copies", &children.copies), ("Follow-ups", &children.follow_ups)] {
             @if !messages.is_empty() {
                 h2 { (title) }
-                ul.rows.panel aria-label=(title) { @for message in messages { (row(message)) } }
+                ul.rows.panel aria-label=(title) { @for message in messages { (row(message, false)) } }
             }
         }
         @if children.related_incomplete {
@@ -39,11 +39,11 @@ pub fn children(children: &Children) -> Markup {
     }
 }
 
-fn row(message: &MessageSummary) -> Markup {
+fn row(message: &MessageSummary, is_routed: bool) -> Markup {
     html! {
         li { div {
             a.title href=(url(format!("/messages/{}", message.id))) { (text(&message.topic, 200)) " " code { (short_id(&message.id)) } }
-            " " (state(&message.state)) " " span.hint { (fate(message)) }
+            " " @if is_routed && message.state == "delivered" { (state("routed")) } @else { (state(&message.state)) " " span.hint { (fate(message)) } }
             @if let Some(error) = &message.last_error { p.error.clip { (text(error, 300)) } }
         } }
     }

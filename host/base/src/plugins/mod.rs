@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_core::failure::{Contacts, Previous};
+use outboxd_core::transcript::Transcript;
 use outboxd_core::{Admission, BatchLimits, Claim, Order, Outcome, Rate, RetryPolicy, Routing};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -63,8 +64,9 @@ pub trait BatchGate: Send + Sync {
 pub struct CallResult {
     pub handled: Handled,
     pub contacts: Contacts,
-    /// The handler's last log lines, redacted. A call that succeeded has at most a warning.
+    /// The handler's last log lines, redacted. A call that succeeded has at most a warning, unless its record is full.
     pub log: Option<String>,
+    pub transcript: Transcript,
     /// Whether the call may have changed something outside the relay.
     pub had_effects: bool,
     pub paced: Paced,
@@ -78,6 +80,7 @@ impl From<Handled> for CallResult {
             handled,
             contacts: Contacts::default(),
             log: None,
+            transcript: Transcript::default(),
             had_effects: true,
             paced: Paced::No,
             batch_max: None,

@@ -83,6 +83,9 @@ impl Redactor {
     /// Also redacts what a body or a header gives away by its own form: fields such as `password`, and tokens.
     #[doc(hidden)]
     pub fn redact_content(&self, text: &str) -> String {
+        if !text.contains(':') && !text.contains('.') {
+            return self.redact(text);
+        }
         let State { settings, watched, values, parameters, message_id, .. } = &mut *self.0.lock();
         let id = message_id.map(|id| id.to_string());
         let in_urls = patterns::urls(text).flat_map(url_credentials);

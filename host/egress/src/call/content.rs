@@ -11,6 +11,19 @@ pub(super) const BODY_BYTES_MAX: usize = 16 << 10;
 
 const HEADER_BYTES_MAX: usize = 500;
 
+/// These names are known to be no secret, and to name none.
+const USUAL_HEADERS: [&str; 9] = [
+    "connection",
+    "content-length",
+    "content-type",
+    "date",
+    "idempotency-key",
+    "server",
+    "user-agent",
+    "webhook-id",
+    "webhook-timestamp",
+];
+
 /// The start of a body that arrives in pieces.
 #[derive(Default)]
 pub(super) struct KeptBody {
@@ -74,8 +87,11 @@ pub(super) fn short(text: &str, redactor: &Redactor) -> String {
 pub(super) fn headers(headers: &[(String, String)], redactor: &Redactor) -> BTreeMap<String, String> {
     let mut shown = BTreeMap::<String, String>::new();
     for (name, value) in headers {
-        let value = shown_header(name, value, redactor);
-        shown.entry(short(name, redactor)).and_modify(|all| all.extend([", ", &value])).or_insert(value);
+        let (name, value) = match USUAL_HEADERS.contains(&name.as_str()) {
+            true => (name.clone(), short(value, redactor)),
+            false => (short(name, redactor), shown_header(name, value, redactor)),
+        };
+        shown.entry(name).and_modify(|all| all.extend([", ", &value])).or_insert(value);
     }
     shown
 }

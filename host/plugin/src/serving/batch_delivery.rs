@@ -265,6 +265,7 @@ impl Member {
             handled,
             contacts: call.contacts.clone(),
             log,
+            transcript: call.transcripts.of(self.claim.message.id),
             had_effects: call.had_effects,
             paced: call.paced,
             batch_max: None,

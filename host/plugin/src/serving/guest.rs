@@ -87,8 +87,12 @@ impl Guest {
                     follow_ups: report.published.into_iter().map(FollowUp::New).collect(),
                     has_checkpoint: report.saved.is_some(),
                 };
+                let transcript = report.transcripts.shared;
                 let Report { contacts, log, had_effects, paced, .. } = report;
-                Called { result: CallResult { handled, contacts, log, had_effects, paced, batch_max: None }, evidence }
+                Called {
+                    result: CallResult { handled, contacts, log, transcript, had_effects, paced, batch_max: None },
+                    evidence,
+                }
             }
             Err(error) => {
                 tracing::error!(message.id = %claim.message.id, "message {}: {error}", claim.message.id);

@@ -286,9 +286,9 @@ impl Attempts {
             }
             _ => Vec::new(),
         };
-        let CallResult { handled, log, .. } = result;
+        let CallResult { handled, log, transcript, .. } = result;
         let carryover = if wait.is_some() { carryover } else { Carryover::default() };
-        let note = Some(Note { wait, carryover, events, log }).filter(|note| *note != Note::default());
+        let note = Some(Note { wait, carryover, events, log, transcript }).filter(|note| *note != Note::default());
         let record = AttemptRecord {
             attempt,
             took,

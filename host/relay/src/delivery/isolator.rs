@@ -108,7 +108,8 @@ impl Isolator {
         if !result.notes.values().any(|note| !note.events.is_empty()) {
             return false;
         }
-        let notes = std::mem::take(&mut result.notes);
+        let notes = result.notes.clone();
+        result.notes.values_mut().for_each(|note| note.events.clear());
         let is_written = self.writer.try_once(result).await.is_ok();
         match is_written {
             true => report_dropped_event(&result.settlements[0], &error.to_string()),
@@ -151,7 +152,8 @@ impl Isolator {
 }
 
 /// Handles a single result that the database rejected, and returns what to write instead. Rejected follow-ups make it a
-/// failed attempt, and a rejected event is dropped. Otherwise the result is dropped, since a retry would be rejected too.
+/// failed attempt, and a rejected event or record is dropped. Otherwise the result is dropped, since a
+/// retry would be rejected too.
 fn refused(mut result: Batch, error: &str) -> Option<Batch> {
     let (settlement, holds) = (result.settlements.first_mut()?, result.holds.first_mut()?);
     let id = settlement.id;
@@ -159,8 +161,12 @@ fn refused(mut result: Batch, error: &str) -> Option<Batch> {
         result.notes.entry(id).or_default().events = publishing.refused(settlement, error);
         return Some(result);
     }
-    if result.notes.remove(&id).is_some_and(|note| !note.events.is_empty()) {
+    if result.notes.get_mut(&id).is_some_and(|note| !std::mem::take(&mut note.events).is_empty()) {
         report_dropped_event(settlement, error);
+        return Some(result);
+    }
+    if result.notes.remove(&id).is_some_and(|note| !note.transcript.is_empty()) {
+        warn!(message.id = %id, "the database rejected the result of message {id}, so its record is left out: {error}");
         return Some(result);
     }
     metrics::counter!("outboxd_settles_unknown_total").increment(1);

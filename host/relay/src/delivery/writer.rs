@@ -49,7 +49,7 @@ impl Writer {
         let statuses = batch.write(&*self.store).await?;
         self.outage.over();
         count_lost(&batch.settlements, &statuses, batch.may_be_written);
-        if !batch.notes.is_empty() || batch.settlements.iter().any(schedules_work) {
+        if batch.notes.values().any(|note| !note.events.is_empty()) || batch.settlements.iter().any(schedules_work) {
             self.retry.notify_one();
         }
         Ok(())

@@ -24,9 +24,12 @@ from (
             and ($13::text is null or length($13) >= 8 and right(m.id::text, length($13)) = $13 or 0 < strpos(
                 {replace_calls}lower(concat_ws(
                     chr(10), m.key, m.dedup_key, m.headers, m.last_error,
-                    case
-                        when pg_typeof(m.payload) = 'bytea'::regtype then encode(m.payload::text::bytea, 'escape')
-                        else m.payload::text
+                    case when pg_typeof(m.payload) <> 'bytea'::regtype then m.payload::text
+                        -- Only valid UTF-8 can be converted without an error.
+                        when getdatabaseencoding() = 'UTF8' and encode(m.payload::text::bytea, 'hex') ~ (
+                            '^(?:0[^0]|[1-7].|(?:c[^01]|d.|e0[ab].|ed[89].|(?:e[^0d]|f0[9ab].|f[1-3][89ab].|f48.)[89ab].)[89ab].)*$'
+                        ) then convert_from(m.payload::text::bytea, 'UTF8')
+                        else encode(m.payload::text::bytea, 'escape')
                     end
                 ) collate "C"){replace_arguments},
                 $13

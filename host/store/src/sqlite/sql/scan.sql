@@ -19,9 +19,14 @@ narrow (id, at) as (
     select +id, rowid from {table}
     where not ?3 and not ?18 and 'delivered' in states and state = 'delivered' and delivered_at between ?7 and ?8 - 1
     union all
-    select +id, rowid from {table}
-    where ?18 and key in (select value from json_each(?10)) and key is not null and state = 'delivered'
-        and (?7 is null or +delivered_at between ?7 and ?8 - 1)
+    select * from (
+        select id, rowid from {table}
+        where ?18 and key in (select value from json_each(?10)) and key is not null and state = 'delivered'
+            and id between ?5 and ?6
+            and (?7 is null or +delivered_at between ?7 and ?8 - 1)
+        order by id {direction}
+        limit ?1 + 1
+    )
 ),
 scope (id, at) as (
     select * from (select id, rowid from {table} where ?3 and id between ?5 and ?6 order by id {direction} limit ?1 + 1)

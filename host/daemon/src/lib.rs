@@ -19,6 +19,7 @@ mod plugin_store;
 pub mod process;
 mod rds;
 mod reload;
+mod retention;
 mod rotation;
 mod tasks;
 
@@ -103,7 +104,7 @@ impl Daemon {
         delivery.loading.first_live().await;
 
         let tokens = Tokens::of(&config);
-        let retention = reload::LiveRetention::new(config.retention, topic_retention);
+        let retention = retention::LiveRetention::new(config.retention, topic_retention);
         let admin = server.as_ref().map(|server| server.sources(&config, &delivery, tokens.clone()));
         let (outboxes, router, sources) = match store {
             Some(store) => {

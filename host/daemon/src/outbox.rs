@@ -20,7 +20,7 @@ use super::known_plugins::KnownPlugins;
 use super::plugin_store::StoreForPlugins;
 use super::tasks::Tasks;
 use crate::erasures::KeptErrors;
-use crate::reload::LiveRetention;
+use crate::retention::LiveRetention;
 
 /// How often a relay that claims nothing reads the stamp.
 const STAMP_EVERY: Duration = Duration::from_secs(5);

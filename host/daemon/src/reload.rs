@@ -6,10 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
-use outboxd_core::retention::TopicRetention;
 use outboxd_plugin::PluginHost;
-use outboxd_relay::maintenance::purge::Retention;
 use tokio::signal::unix::Signal;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -17,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::admin_server::Tokens;
+use super::retention::LiveRetention;
 use super::rotation;
 use crate::process::systemd;
 use outboxd_config::print::configuration;
@@ -24,19 +22,6 @@ use outboxd_config::{Config, OutboxSource, Settings};
 
 /// Reads the configuration again, with the flags that the relay was started with.
 pub type LoadSettings = Box<dyn Fn() -> anyhow::Result<Settings> + Send + Sync>;
-
-/// `[retention]` as of the last reload.
-#[derive(Clone)]
-pub struct LiveRetention {
-    pub global: Arc<ArcSwap<Retention>>,
-    pub topics: Arc<ArcSwap<TopicRetention>>,
-}
-
-impl LiveRetention {
-    pub fn new(global: Retention, topics: TopicRetention) -> Self {
-        LiveRetention { global: ArcSwap::from_pointee(global).into(), topics: ArcSwap::from_pointee(topics).into() }
-    }
-}
 
 pub struct Reload {
     pub load: LoadSettings,
@@ -200,6 +185,8 @@ fn entries(config: &Config) -> BTreeMap<String, toml::Value> {
 
 #[cfg(test)]
 mod tests {
+    use outboxd_core::retention::TopicRetention;
+    use outboxd_relay::maintenance::purge::Retention;
     use tempfile::TempDir;
 
     use super::*;

@@ -1,7 +1,7 @@
 //! An event and its recipients. A message that was fanned out is `delivered` once it has been copied, so only its copies say
 //! who got it. A copy that was copied again, for a plugin's endpoints, is no recipient either.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 
 use outboxd_core::MessageId;
@@ -139,28 +139,6 @@ impl Event {
 fn maybe_routed(Listed { summary, last, .. }: &Listed) -> Option<MessageId> {
     let may_be = summary.state == "delivered" && last.as_ref().is_none_or(|last| last.digest.is_none());
     summary.id.parse().ok().filter(|_| may_be).map(MessageId)
-}
-
-/// Returns at least the first `enough` of the messages whose original is not among them.
-pub(super) async fn without_copies(
-    store: &dyn OutboxAdmin,
-    ids: &[MessageId],
-    enough: usize,
-) -> Result<Vec<MessageId>, StoreError> {
-    let all = BTreeSet::from_iter(ids.iter().copied());
-    let has_row = |copy: &&Linked| {
-        [copy.original(), copy.parent()].into_iter().flatten().any(|id| id != copy.id && all.contains(&id))
-    };
-    let mut kept = Vec::new();
-    for ids in ids.chunks(BATCH as usize) {
-        let messages = Linked::load(store, ids, Extent::CAUSES).await?;
-        let copies = BTreeSet::from_iter(messages.iter().filter(has_row).map(|copy| copy.id));
-        kept.extend(ids.iter().filter(|id| !copies.contains(id)));
-        if kept.len() >= enough {
-            break;
-        }
-    }
-    Ok(kept)
 }
 
 /// Returns the recipients of those messages that were routed, by ID.

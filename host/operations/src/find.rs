@@ -8,10 +8,10 @@ use outboxd_core::{MessageId, State};
 use outboxd_store::{Extent, Listed, OutboxAdmin, Scanned, Search, StoreError};
 use uuid::Uuid;
 
-use super::events::without_copies;
 use super::fields::Field;
 use super::filter::{IdPart, Query, UNDELIVERED};
 use super::format::{counted, number};
+use super::linked::without_copies;
 
 /// The messages that one search for text examines.
 const TEXT_WINDOW: u32 = 20_000;

@@ -1,6 +1,6 @@
 //! Listed messages together with their headers, which link a copy to its original.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use outboxd_core::{Lineage, MessageId, State};
 use outboxd_store::{Extent, Listed, OutboxAdmin, StoreError};
@@ -52,4 +52,26 @@ impl Linked {
             _ => self.original(),
         }
     }
+}
+
+/// Returns at least the first `enough` of the messages whose original is not among them.
+pub(super) async fn without_copies(
+    store: &dyn OutboxAdmin,
+    ids: &[MessageId],
+    enough: usize,
+) -> Result<Vec<MessageId>, StoreError> {
+    let all = BTreeSet::from_iter(ids.iter().copied());
+    let has_row = |copy: &&Linked| {
+        [copy.original(), copy.parent()].into_iter().flatten().any(|id| id != copy.id && all.contains(&id))
+    };
+    let mut kept = Vec::new();
+    for ids in ids.chunks(BATCH as usize) {
+        let messages = Linked::load(store, ids, Extent::CAUSES).await?;
+        let copies = BTreeSet::from_iter(messages.iter().filter(has_row).map(|copy| copy.id));
+        kept.extend(ids.iter().filter(|id| !copies.contains(id)));
+        if kept.len() >= enough {
+            break;
+        }
+    }
+    Ok(kept)
 }

@@ -43,11 +43,11 @@ pub fn attempt(message: &MessageDetail, index: usize, record: &AttemptRecord) ->
                 b { "Attempt " (entry.attempt) } " " (state(if record.was_routed { "routed" } else { &entry.result })) " "
                 span.hint { "took " (span(entry.took_ms)) @if let Some(reason) = &entry.reason { " · reason " (text(reason, 100)) } }
                 dl.facts {
-                    (optional("error", entry.error.as_deref()))
                     @for one in &record.exchanges { (exchange(one, index + 1 == message.history.len())) }
                     (optional("not kept", record.omission().as_deref()))
                     @if record.exchanges.is_empty() { (optional("request", entry.request.as_deref())) }
                     @if record.lacks_response() { (optional("response", response.as_deref())) }
+                    (optional("error", entry.error.as_deref()))
                     @if let Some(log) = &record.log { dt { "log" } dd { pre { (text(log, 4000)) } } }
                     (optional("plugin version", version.as_deref()))
                     (optional("trace", trace_id(message, entry)))

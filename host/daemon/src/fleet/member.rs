@@ -20,7 +20,7 @@ use tracing::{Instrument as _, info, warn};
 use super::shared::Shared;
 use crate::admin_server::AdminSources;
 use crate::outbox::OpenOutbox;
-use crate::reload::LiveRetention;
+use crate::retention::LiveRetention;
 use crate::tasks::Tasks;
 use outboxd_config::OutboxConfig;
 use outboxd_config::database_name::{whole_name, without_password};

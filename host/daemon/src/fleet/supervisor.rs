@@ -22,7 +22,7 @@ use super::member::Members;
 use super::shared::{Shared, log_unpublished, span, unpublished, worse};
 use crate::admin_server::AdminSources;
 use crate::delivery::Delivery;
-use crate::reload::LiveRetention;
+use crate::retention::LiveRetention;
 use crate::tasks::Tasks;
 use outboxd_config::{Config, OutboxConfig, OutboxSource};
 

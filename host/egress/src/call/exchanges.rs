@@ -8,8 +8,10 @@ use outboxd_brokers::{Outgoing, SendError};
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use super::recorder::EXCHANGES_MAX;
 use super::request_record::Record;
+
+/// The most requests that are listed per call. Later ones are dropped.
+const EXCHANGES_MAX: usize = 100;
 
 /// The exchanges of one call, in their order.
 #[derive(Default)]

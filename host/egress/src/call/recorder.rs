@@ -13,7 +13,7 @@ use super::request_record::{Record, header_texts, split_origin};
 use super::send_record::SendRecord;
 
 /// The most exchanges of a call. Each of its messages adds one.
-pub(super) const EXCHANGES_MAX: usize = 100;
+const EXCHANGES_MAX: usize = 100;
 
 /// The most exchanges that every message of a batch repeats.
 const SHARED_MAX: usize = 5;

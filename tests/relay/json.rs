@@ -73,6 +73,7 @@ fn the_fields_of_every_json_output_stay_as_they_are() {
     of_one.extend(["history[].reason", "history[].result", "history[].took_ms"]);
     of_one.extend(["due_at_ms", "redrives", "plugin", "checkpoint", "original", "cause"]);
     of_one.extend(["copies", "follow_ups", "related_incomplete"]);
+    of_one.extend(["records", "records[].exchanges", "records[].exchanges_omitted"]);
     of_one.sort_unstable();
     assert_eq!(json("messages show", &[&id]), of_one.join(" "));
     assert_eq!(
@@ -99,13 +100,13 @@ fn the_fields_of_every_json_output_stay_as_they_are() {
     );
     assert_eq!(
         json("plugin invoke", &[component, "--topic", "verbs", "--payload", payload]),
-        "after_ms cpu_us error memory_bytes outcome published requests response_excerpt saved sends"
+        "after_ms cpu_us error exchanges exchanges_omitted memory_bytes outcome published requests response_excerpt saved sends"
     );
     assert_eq!(json("ls", &[]), json("messages list", &[]));
     assert_eq!(json("plugins", &["--admin", &admin]), json("plugin list", &["--admin", &admin]));
     assert_eq!(
         json("plugin try", &[component]),
-        "[].error [].error_before [].id [].published [].requests [].result [].sends [].topic"
+        "[].error [].error_before [].exchanges [].exchanges_omitted [].id [].published [].requests [].result [].sends [].topic"
     );
     assert_eq!(
         json("failures", &[]),

@@ -20,6 +20,7 @@ mod sandbox;
 mod secret;
 mod server_credentials;
 mod source;
+mod topic_retention;
 mod traces;
 mod trust;
 
@@ -31,6 +32,7 @@ use std::time::Duration;
 
 use outboxd_brokers::BrokerOptions;
 use outboxd_core::RetryPolicy;
+use outboxd_core::retention::TopicRetention;
 use outboxd_egress::{Credentials, Proxies, TlsRoots};
 use outboxd_plugin::{Ceiling, Pooling, Secrets, Trust, Watch};
 use outboxd_relay::delivery::RelayOptions;
@@ -62,6 +64,7 @@ pub use source::Source;
 pub struct Settings {
     pub config: Config,
     pub limits: BTreeMap<String, LimitConfig>,
+    pub topic_retention: TopicRetention,
 }
 
 /// Settings from flags, environment and `outboxd.toml`, with defaults for the others.

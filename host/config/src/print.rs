@@ -18,6 +18,11 @@ pub fn settings(settings: &super::Settings) -> String {
     lines.join("\n")
 }
 
+#[doc(hidden)]
+pub fn settings(settings: &super::Settings) -> String {
+    configuration(&settings.config) + &super::topic_retention::printed(&settings.topic_retention)
+}
+
 pub fn configuration(config: &Config) -> String {
     let Config { relay, retry, retention, ceiling, roots, trust, .. } = config;
     let has_outboxes = !config.outboxes.is_empty();
@@ -233,7 +238,7 @@ fn broker(name: &str, options: &BrokerOptions) -> Vec<String> {
     lines
 }
 
-fn time(time: Duration) -> String {
+pub(super) fn time(time: Duration) -> String {
     quoted(humantime::format_duration(time))
 }
 
@@ -241,6 +246,6 @@ fn list(items: impl IntoIterator<Item = impl Display>) -> String {
     format!("[{}]", items.into_iter().map(quoted).collect::<Vec<_>>().join(", "))
 }
 
-fn quoted(text: impl Display) -> String {
+pub(super) fn quoted(text: impl Display) -> String {
     toml::Value::String(text.to_string()).to_string()
 }

@@ -20,7 +20,7 @@ use super::secret::{ReadSecret, SecretFiles, secret, secret_at_hand, secret_file
 use super::server_credentials::Defined;
 use super::{
     Config, DATABASE_DEFAULT, MigrateMode, Settings, Source, admin, brokers, credentials, limits, outboxes,
-    plugin_overrides, proxy, sandbox, trust,
+    plugin_overrides, proxy, sandbox, topic_retention, trust,
 };
 
 /// Settings from flags and `OUTBOXD_*` variables, which win over the file.
@@ -165,9 +165,10 @@ pub fn resolve_settings(
     let (top, selected) = (&config.single_outbox(), overrides.outbox.as_deref());
     let context = outboxes::Context { environment, credentials: &defined, top, is_replaced, selected };
     config.outboxes = outboxes::outboxes(&reader, &context);
+    let topic_retention = topic_retention::read(&reader.section("retention").section("topics"), config.retention);
     let limits = limits::read(&reader, &context, &config.outboxes, purpose == Purpose::Plugins);
     reader.finish()?;
-    Ok(Settings { config, limits })
+    Ok(Settings { config, limits, topic_retention })
 }
 
 /// Finds the database and its origin. `DATABASE_URL` wins over the file, but not over a flag or its variable.

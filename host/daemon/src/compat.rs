@@ -40,5 +40,5 @@ pub async fn run_all_once(config: &Config, shutdown: &CancellationToken) -> anyh
 }
 
 fn complete(config: Config) -> Settings {
-    Settings { config, limits: Default::default() }
+    Settings { config, topic_retention: Default::default(), limits: Default::default() }
 }

@@ -7,6 +7,7 @@ mod deadlines;
 mod delivery;
 mod discovery;
 mod environment;
+mod erasures;
 mod fleet;
 mod known_plugins;
 mod limit_store;
@@ -19,6 +20,7 @@ mod plugin_store;
 pub mod process;
 mod rds;
 mod reload;
+mod retention;
 mod rotation;
 mod shared_limits;
 mod tasks;
@@ -26,7 +28,6 @@ mod tasks;
 use std::convert::identity;
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
 use metrics_exporter_prometheus::PrometheusHandle;
 use outboxd_relay::delivery::{Relay, Stopped};
 use outboxd_relay::metrics::{self, Gauges};
@@ -76,7 +77,7 @@ impl Daemon {
     /// `None` if `shutdown` comes first. Each SIGHUP calls `load`.
     #[doc(hidden)]
     pub async fn open(
-        Settings { config, limits }: Settings,
+        Settings { config, limits, topic_retention }: Settings,
         options: &StoreOptions,
         required: RequiredPlugins,
         load: LoadSettings,
@@ -107,7 +108,7 @@ impl Daemon {
         delivery.loading.first_live().await;
 
         let tokens = Tokens::of(&config);
-        let retention = Arc::new(ArcSwap::from_pointee(config.retention));
+        let retention = retention::LiveRetention::new(config.retention, topic_retention);
         let admin = server.as_ref().map(|server| server.sources(&config, &delivery, tokens.clone()));
         let (outboxes, router, sources) = match store {
             Some(store) => {

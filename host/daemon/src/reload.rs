@@ -6,9 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
 use outboxd_plugin::PluginHost;
-use outboxd_relay::maintenance::purge::Retention;
 use tokio::signal::unix::Signal;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -16,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::admin_server::Tokens;
+use super::retention::LiveRetention;
 use super::rotation;
 use super::shared_limits::SharedLimits;
 use crate::process::systemd;
@@ -29,7 +28,7 @@ pub struct Reload {
     pub load: LoadSettings,
     /// Configuration that the relay runs with.
     pub config: Config,
-    pub retention: Arc<ArcSwap<Retention>>,
+    pub retention: LiveRetention,
     pub tokens: Tokens,
     /// The entries of `[outboxes]` that are served, if the relay started with any.
     pub sources: Option<watch::Sender<Vec<OutboxSource>>>,
@@ -71,7 +70,7 @@ impl Reload {
     }
 
     fn reload(&mut self) {
-        let Settings { config: read, limits } = match (self.load)() {
+        let Settings { config: read, limits, topic_retention } = match (self.load)() {
             Ok(read) => read,
             Err(error) => {
                 let error = format!("{error:#}").replace('\n', "; ");
@@ -108,7 +107,8 @@ impl Reload {
             self.config.retention.delivered = read.retention.delivered;
         }
         self.config.retention.dead = read.retention.dead;
-        self.retention.store(Arc::new(self.config.retention));
+        self.retention.topics.store(Arc::new(topic_retention));
+        self.retention.global.store(Arc::new(self.config.retention));
         self.shared_limits.apply(&self.config, &limits);
         // This comes last, because a new outbox may log in with a new credential.
         if let Some(sources) = &self.sources {
@@ -190,7 +190,9 @@ fn entries(config: &Config) -> BTreeMap<String, toml::Value> {
 mod tests {
     use outboxd_base::handler::adapt;
     use outboxd_core::Jitter;
+    use outboxd_core::retention::TopicRetention;
     use outboxd_relay::delivery::Dispatcher;
+    use outboxd_relay::maintenance::purge::Retention;
     use tempfile::TempDir;
 
     use super::*;
@@ -212,7 +214,7 @@ mod tests {
         let config = load().unwrap().config;
         let options = PluginOptions { cache_dir: None, ..plugin_options(&config, vec![]) };
         let plugins = PluginHost::start(options).unwrap();
-        let retention = Arc::new(ArcSwap::from_pointee(config.retention));
+        let retention = LiveRetention::new(config.retention, TopicRetention::default());
         let tokens = Tokens::of(&config);
         let settings = config.relay.settings(1 << 30);
         let dispatcher = Dispatcher::new(adapt(plugins.handlers()), settings, Arc::new(|| Jitter::new(0.5)));
@@ -227,7 +229,7 @@ mod tests {
         let read = (reload.load)();
         let restart = read.map(|read| needs_restart(&before, &read.config)).unwrap_or_default();
         reload.reload();
-        (**reload.retention.load(), restart)
+        (**reload.retention.global.load(), restart)
     }
 
     const HOUR: Option<Duration> = Some(Duration::from_secs(3600));

@@ -2,14 +2,15 @@
 //!
 //! A copy has another topic or key than its original, which may be gone already. So each is judged by its own lineage.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_core::endpoint_rules::TENANT_HEADER;
 use outboxd_core::{Lineage, MessageId, Routing, State, TenantSource};
 use outboxd_store::{Extent, OutboxAdmin, Search, Selection, StoreError};
 
 use super::bulk::{BATCH, Broken};
-use super::find::{COUNT_MAX, Scan};
+use super::find::Scan;
+use super::linked::Linked;
 
 /// A filter. A message must match each part that is given.
 #[derive(Clone, Debug, Default)]
@@ -31,30 +32,34 @@ pub struct Matches {
 impl Erasure {
     /// Reads the whole outbox. `progress` gets the number of matches so far.
     pub async fn find(&self, store: &dyn OutboxAdmin, progress: &(dyn Fn(u64) + Sync)) -> Result<Matches, StoreError> {
+        self.visit(store, progress, &mut |_| {}).await
+    }
+
+    /// Like [`Self::find`], and shows each match to `visit`, perhaps more than once.
+    pub(super) async fn visit(
+        &self,
+        store: &dyn OutboxAdmin,
+        progress: &(dyn Fn(u64) + Sync),
+        visit: &mut (dyn FnMut(&Linked) + Send),
+    ) -> Result<Matches, StoreError> {
         let mut matches = Matches::default();
         for search in self.searches() {
             let mut scan = Scan::new(store, &search.into(), None).await?;
-            while let Some(ids) = scan.next(COUNT_MAX).await? {
+            while let Some(ids) = scan.next(usize::MAX).await? {
                 for ids in ids.chunks(BATCH as usize) {
-                    self.add(store, ids, &mut matches).await?;
+                    for message in Linked::load(store, ids, Extent::CAUSES).await? {
+                        let summary = &message.listed.summary;
+                        if self.matches(&summary.topic, summary.key.as_deref(), &message.headers) {
+                            if message.is_finished() { &mut matches.finished } else { &mut matches.waiting }
+                                .insert(message.id);
+                            visit(&message);
+                        }
+                    }
                 }
                 progress((matches.finished.len() + matches.waiting.len()) as u64);
             }
         }
         Ok(matches)
-    }
-
-    async fn add(&self, store: &dyn OutboxAdmin, ids: &[MessageId], matches: &mut Matches) -> Result<(), StoreError> {
-        let facts = store.replays()?.replay_facts(ids).await?;
-        let by_id: HashMap<_, _> = facts.iter().map(|facts| (facts.id.to_string(), facts)).collect();
-        for message in store.listed(ids, Extent::CAUSES).await?.into_iter().map(|listed| listed.summary) {
-            let found = by_id
-                .get(&message.id)
-                .filter(|facts| self.matches(&message.topic, message.key.as_deref(), &facts.headers));
-            let is_finished = matches!(message.state.parse(), Ok(State::Delivered | State::Dead));
-            if is_finished { &mut matches.finished } else { &mut matches.waiting }.extend(found.map(|facts| facts.id));
-        }
-        Ok(())
     }
 
     /// Returns searches that together find at least the matches.
@@ -86,7 +91,7 @@ impl Erasure {
     }
 
     /// The searches have compared the headers, the state and the time.
-    fn matches(&self, topic: &str, key: Option<&str>, headers: &[(String, String)]) -> bool {
+    pub(super) fn matches(&self, topic: &str, key: Option<&str>, headers: &[(String, String)]) -> bool {
         let header = |name: &str| headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
         let (first_topic, first_key) =
             Lineage::decode(topic, key, header).original().map_or((topic, key), |of| (of.topic, of.key));

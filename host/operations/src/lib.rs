@@ -10,20 +10,37 @@ pub mod act;
 pub mod activity;
 pub mod actor;
 mod anonymize;
+#[doc(hidden)]
+pub mod attempts;
 pub mod bulk;
 pub mod causes;
+#[doc(hidden)]
+pub mod compare;
 pub mod copies;
+mod differences;
 pub mod dry_run;
 pub mod endpoints;
 pub mod environment;
 pub mod erase;
+#[doc(hidden)]
+pub mod erase_plan;
 mod error;
+#[doc(hidden)]
+pub mod events;
+mod fields;
 pub mod filter;
 pub mod find;
 pub mod format;
+mod linked;
 pub mod merged;
 pub mod orphans;
+#[doc(hidden)]
+pub mod playback;
 pub mod recording;
+#[doc(hidden)]
+pub mod remnants;
+#[doc(hidden)]
+pub mod repair;
 pub mod replay;
 pub mod responses;
 pub mod selected;
@@ -32,5 +49,7 @@ pub mod stable_ids;
 pub mod story;
 #[doc(hidden)]
 pub mod surplus;
+#[doc(hidden)]
+pub mod traffic;
 
 pub use error::OperationError;

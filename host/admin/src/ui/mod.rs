@@ -2,6 +2,7 @@
 //! clicks. Templates escape all text, and get their URLs and hidden fields from the `context`. Forms respond with a
 //! redirect, so that a reload does not repeat an action.
 
+mod attempts;
 mod audit_log;
 mod brokers;
 mod chart;
@@ -23,7 +24,9 @@ mod notice;
 mod orphans;
 mod overview;
 mod plugins;
+mod recipients;
 mod related;
+mod repair;
 mod replay;
 mod schedules;
 mod status;
@@ -50,6 +53,8 @@ pub fn router(relay: RelayInfo) -> Router<Admin> {
         .route("/do/messages/{action}", post(forms::act))
         .route("/confirm/replay", get(replay::show))
         .route("/do/replay", post(replay::run))
+        .route("/confirm/repair", get(repair::show))
+        .route("/do/repair", post(repair::run))
         .route("/endpoints", get(endpoints::show))
         .route("/endpoints/{id}", get(endpoint::show))
         .route("/do/endpoints/add", post(endpoint_forms::add))

@@ -5,17 +5,18 @@ use outboxd_store::MessageSummary;
 
 use super::context::url;
 use super::layout::{state, text};
+use crate::operations::events::Recipients;
 use crate::operations::format::{fate, short_id};
 use crate::operations::story::{Children, Story};
 
 pub fn parents(story: &Story) -> Markup {
     html! {
-        @for (title, parent) in [("Copy of", &story.original), ("Caused by", &story.cause)] {
+        @for (title, parent, is_routed) in [("Copy of", &story.original, true), ("Caused by", &story.cause, false)] {
             @if let Some(parent) = parent {
                 h2 { (title) }
                 ul.rows.panel aria-label=(title) {
                     @match &parent.message {
-                        Some(message) => (row(message)),
+                        Some(message) => (row(message, is_routed)),
                         None => li { a.title href=(url(format!("/messages/{}", parent.id))) { code { (parent.id) } } span.hint { "no longer in the outbox" } },
                     }
                 }
@@ -29,7 +30,7 @@ pub fn children(children: &Children) -> Markup {
         @for (title, messages) in [("Copies", &children.copies), ("Follow-ups", &children.follow_ups)] {
             @if !messages.is_empty() {
                 h2 { (title) }
-                ul.rows.panel aria-label=(title) { @for message in messages { (row(message)) } }
+                ul.rows.panel aria-label=(title) { @for message in messages { (row(message, false)) } }
             }
         }
         @if children.related_incomplete {
@@ -38,12 +39,18 @@ pub fn children(children: &Children) -> Markup {
     }
 }
 
-fn row(message: &MessageSummary) -> Markup {
+fn row(message: &MessageSummary, is_routed: bool) -> Markup {
     html! {
         li { div {
             a.title href=(url(format!("/messages/{}", message.id))) { (text(&message.topic, 200)) " " code { (short_id(&message.id)) } }
-            " " (state(&message.state)) " " span.hint { (fate(message)) }
+            " " @if is_routed && message.state == "delivered" { (state("routed")) } @else { (state(&message.state)) " " span.hint { (fate(message)) } }
             @if let Some(error) = &message.last_error { p.error.clip { (text(error, 300)) } }
         } }
     }
+}
+
+/// Shows how far an event has come with its recipients.
+pub fn progress(recipients: &Recipients) -> Markup {
+    let is_done = recipients.delivered > 0 && recipients.delivered == recipients.total();
+    html! { span.tag.good[is_done].bad[recipients.dead > 0].warn[recipients.dead == 0 && recipients.failing > 0] { (recipients) } }
 }

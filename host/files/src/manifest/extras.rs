@@ -14,6 +14,8 @@ pub struct ManifestExtras {
     pub read_secrets: Vec<String>,
     /// The manifest says `ordered = false`, rather than leaving the key out.
     pub declines_order: bool,
+    /// `record = "full"`: attempts keep their headers, bodies and log lines.
+    pub records_in_full: bool,
     /// `limits.pacing`. By default, it is on with automatic concurrency.
     pub pacing: Option<bool>,
     /// `limits.shared`: the name of a limit in outboxd.toml.
@@ -33,6 +35,7 @@ impl ManifestExtras {
             endpoint_options: endpoint_options::read(reader),
             read_secrets: reader.section("grants").strings("read_secrets").unwrap_or_default(),
             declines_order: reader.bool("ordered") == Some(false),
+            records_in_full: reader.word("record", &["summary", "full"]) == Some("full"),
             pacing: limits.bool("pacing"),
             shared_limit: limits.string("shared").map(Into::into),
         }

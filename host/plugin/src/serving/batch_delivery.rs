@@ -257,7 +257,7 @@ impl Member {
             ..Handled::new(version.record(verdict, call, &self.claim, &self.past))
         };
         let log = match handled.outcome {
-            Outcome::Success => call.warning.clone(),
+            Outcome::Success => call.success_log.clone(),
             // The log of a larger batch is about other messages too, which may be another tenant's.
             _ => call.log.clone().filter(|_| count == 1),
         };
@@ -265,6 +265,7 @@ impl Member {
             handled,
             contacts: call.contacts.clone(),
             log,
+            transcript: call.transcripts.of(self.claim.message.id),
             had_effects: call.had_effects,
             paced: call.paced,
             batch_max: None,

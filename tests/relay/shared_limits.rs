@@ -172,7 +172,7 @@ fn a_single_run_ends_and_says_why_if_the_table_is_missing() {
     publish(&stage, 1);
     let other = stage.publish("other", "1");
 
-    let log = stage.outboxd(&["run", "--once"]).stderr;
+    let log = stage.outboxd(&["run", "--once"]).fails(1);
 
     assert!(log.lines().any(|line| line.contains("starts nothing") && line.contains("outboxd migrate")), "{log}");
     assert_eq!(stage.show(&other)["state"], "delivered");

@@ -13,14 +13,9 @@ use super::{Config, LimitConfig, MigrateMode, OutboxConfig, OutboxSource};
 
 #[doc(hidden)]
 pub fn settings(settings: &super::Settings) -> String {
-    let mut lines = vec![configuration(&settings.config)];
+    let mut lines = vec![configuration(&settings.config) + &super::topic_retention::printed(&settings.topic_retention)];
     lines.extend(settings.limits.iter().flat_map(|(name, config)| limit(name, config)));
     lines.join("\n")
-}
-
-#[doc(hidden)]
-pub fn settings(settings: &super::Settings) -> String {
-    configuration(&settings.config) + &super::topic_retention::printed(&settings.topic_retention)
 }
 
 pub fn configuration(config: &Config) -> String {

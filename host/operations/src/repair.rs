@@ -40,6 +40,7 @@ pub async fn repair(
     id: MessageId,
     payload: &[u8],
 ) -> Result<Repaired, OperationError> {
+    let id = super::stable_ids::row_id(store, id).await?;
     let message = dead_letter(store, id).await?;
     let contents = store.contents()?;
     let stored = stored_form(&message, payload, contents.payload_bytes_max()).map_err(OperationError::Invalid)?;

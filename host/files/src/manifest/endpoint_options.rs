@@ -4,7 +4,7 @@ use outboxd_base::toml_reader::Reader;
 use outboxd_core::endpoint_rules::RESERVED_HEADERS;
 use outboxd_egress::{EndpointOptions, HeaderName, SignatureFormat, SignatureTemplate};
 
-use super::networks;
+use super::grants::networks;
 
 pub(super) fn read(reader: &Reader) -> EndpointOptions {
     let mut options = EndpointOptions::default();

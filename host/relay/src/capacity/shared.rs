@@ -12,7 +12,7 @@ use super::message::OutboxId;
 /// An outbox's demand counts for this long, in case its database hangs. Each renewal makes it ask again.
 const DEMAND_LASTS: Duration = Duration::from_secs(2);
 /// A start time can be used for one interval of the rate, within these bounds. That makes the burst.
-const START_LASTS: Range<Duration> = Duration::from_millis(100)..Duration::from_secs(1);
+const START_LASTS: Range<Duration> = Duration::from_millis(100)..Duration::from_secs(10);
 
 #[derive(Default)]
 pub struct SharedAccount {

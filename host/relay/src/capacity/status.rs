@@ -7,12 +7,20 @@ use outboxd_base::plugins::{PluginConcurrency, PluginStatus};
 use outboxd_core::concurrency::Restraint;
 
 use super::accounts::Capacity;
+use super::message::OutboxId;
 use super::plugin::PluginAccount;
 
 /// A limit counts as the bottleneck for this long after it was reached.
 const REACHED_FOR: Duration = Duration::from_secs(5);
 
 impl<M> Capacity<M> {
+    /// Returns why due messages of an outbox can't start at all, if a shared limit is unavailable.
+    pub fn unavailable_limit(&self, outbox: OutboxId) -> Option<Arc<str>> {
+        let mut refusing =
+            self.shared.iter().filter(|(_, shared)| shared.refused_outboxes().any(|refused| refused == outbox));
+        refusing.find_map(|(name, shared)| shared.problem(name))
+    }
+
     pub fn statuses(&mut self, now: Instant) -> Vec<PluginStatus> {
         self.plugins.iter_mut().map(|(name, plugin)| status(name, plugin, now)).collect()
     }

@@ -230,7 +230,12 @@ impl Relay {
                     }
                     Ok(())
                 }
-                Step::End => break,
+                Step::End => {
+                    match self.shared.slots.with(|capacity, _| capacity.unavailable_limit(attempts.slots.id)) {
+                        Some(problem) => Err(StoreError::Broken(format!("a shared limit is unavailable: {problem}"))),
+                        None => break,
+                    }
+                }
             };
             match done {
                 Err(error) if until == Until::NothingIsDue => return Err(error),

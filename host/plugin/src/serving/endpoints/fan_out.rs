@@ -43,7 +43,8 @@ impl EndpointFanOut {
         let only = message.header(ENDPOINT_HEADER);
         let is_test = topic == TEST_TOPIC && only.is_some();
         let key = message.key.as_deref();
-        let tenant = if is_test { message.header(TENANT_HEADER) } else { self.tenant.of(key, &message.headers) };
+        let named = self.tenant.of(key, &message.headers);
+        let tenant = if is_test { message.header(TENANT_HEADER) } else { named };
         let Some(tenant) = tenant else {
             let error = format!(
                 "it names no tenant: plugin {plugin} expects one in {}; publish it again with one",
@@ -73,12 +74,13 @@ impl EndpointFanOut {
             Lineage::Copy { of, .. } if of.topic == topic => (of, Some(message.id)),
             _ => (Original { id: &own_id, topic, key }, None),
         };
-        // The plugin's settings may refer to the tenant where every other message has it.
+        // The plugin's settings may refer to the tenant where every other message has it. A tenant that the message
+        // names there is never replaced, since `TenantSource::owns` detects a forged copy by the difference.
         let mut tenant_header = None;
         match &self.tenant {
-            TenantSource::Key if is_test => original.key = Some(tenant),
-            TenantSource::Header(name) if is_test => tenant_header = Some((name.clone(), tenant.to_owned())),
-            _ => {}
+            _ if named.is_some() => {}
+            TenantSource::Key => original.key = Some(tenant),
+            TenantSource::Header(name) => tenant_header = Some((name.clone(), tenant.to_owned())),
         }
         let copy_for = |endpoint: &str| {
             let mut copy = EndpointCopy::new(plugin, endpoint, tenant, original).via(via);

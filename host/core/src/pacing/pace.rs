@@ -1,7 +1,7 @@
 //! The gap between the requests to one destination.
 //!
 //! A refusal adds points to a score, and each request takes one off. The gap grows by a tenth with each point, so it is
-//! steady when 40% of the requests are throttled, or 67% find the target busy. Fewer refusals than that slow nothing, since
+//! steady when 33% of the requests are throttled, or 67% find the target busy. Fewer refusals than that slow nothing, since
 //! they may be about single messages.
 
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ const GAP_MIN: Duration = Duration::from_millis(1);
 const GAP_GROWTH: f64 = 1.1;
 /// The score of a gap of one second.
 const SCORE_MAX: f64 = 72.4;
-const THROTTLED_POINTS: f64 = 2.5;
+const THROTTLED_POINTS: f64 = 3.0;
 const BUSY_POINTS: f64 = 1.5;
 /// Refusals of requests that started together add at most this many points, which makes the gap four times as long.
 const RISE_MAX: f64 = 15.0;

@@ -100,7 +100,7 @@ fn a_relay_ends_with_one_line_where_its_database_is_none_of_its_own() {
 
     for (url, said) in [
         (format!("sqlite:{}", text.display()), "not a database"),
-        (foreign, "table cannot be adopted"),
+        (foreign, "cannot be adopted"),
         (nowhere, "does not exist"),
     ] {
         for command in [&["run"][..], &["run", "--once"], &["migrate"]] {

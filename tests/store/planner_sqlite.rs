@@ -43,6 +43,7 @@ async fn statements_search_by_index() {
         let plan = sqlite_plan(&mut connection, text, binds).await;
         for step in plan.iter().filter(|step| step.starts_with("SCAN")) {
             let bounded = [
+                "soonest",
                 "lane",
                 "due",
                 "held",

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use crate::delivery::RelayOptions;
+use super::options::RelayOptions;
 
 /// No plugin grows into this many of the relay's slots, which are for those that start to work.
 const RESERVED: usize = 4 * CONCURRENCY_START;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use outboxd_core::MAX_LAPSES_DEFAULT;
 
-use crate::delivery::{Concurrency, Settings};
+use crate::delivery::settings::{Concurrency, Settings};
 
 const CONCURRENCY_DEFAULT: usize = 64;
 

@@ -13,7 +13,7 @@ mod checkpoints;
 mod claimer;
 mod conclusion;
 mod dispatch;
-pub(crate) mod dispatcher;
+mod dispatcher;
 mod endpoints;
 #[cfg(test)]
 mod fakes;
@@ -26,7 +26,7 @@ mod publishing;
 mod recovery;
 mod relay;
 mod results;
-mod settings;
+pub(crate) mod settings;
 mod shared_limits;
 mod slots;
 mod waker;

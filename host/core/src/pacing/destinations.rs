@@ -87,10 +87,7 @@ impl Paces {
         if has_many && !is_frequent {
             return to.origin;
         }
-        if has_many
-            && !is_paced()
-            && let Some(accepted_at) = self.paces.get(&to.origin).and_then(|shared| shared.accepted_at)
-        {
+        if has_many && let Some(accepted_at) = self.paces.get(&to.origin).and_then(|shared| shared.accepted_at) {
             // Its earlier requests were counted there.
             self.paces.entry(to.exact).or_insert_with(|| Pace::new(now)).accepted_at.get_or_insert(accepted_at);
         }

@@ -9,8 +9,9 @@ use super::{CONCURRENCY_MAX, CONCURRENCY_START, CallEnd, Headroom, Restraint};
 
 /// A shorter round would measure noise.
 const ROUND_MIN: Duration = Duration::from_millis(150);
-/// Calls that take this many times as long as with the fewest slots are queued somewhere.
-const SLOWED: f64 = 1.5;
+/// Calls that take this many times as long as with the fewest slots are queued somewhere. If a target queues the
+/// calls that a doubling has added, half of all take twice as long, and their geometric mean rises by the root of 2.
+const SLOWED: f64 = 1.4;
 /// If the target queued the additional calls, they must still end within this share of the deadline on average.
 const DEADLINE_SHARE: f64 = 0.68;
 /// A plugin that has been idle for this long starts again with the fewest slots.

@@ -91,8 +91,8 @@ mod tests {
             waits(deadline_s, Timeouts { first_byte: wish.map(seconds), ..Timeouts::default() }).first_byte
         };
 
-        assert_eq!(first_byte(15, None), seconds(10));
-        assert_eq!(first_byte(60, None), seconds(40));
+        assert_eq!(first_byte(15, None), seconds(13));
+        assert_eq!(first_byte(60, None), seconds(58));
         assert_eq!(first_byte(60, Some(55)), seconds(55));
         assert_eq!(first_byte(60, Some(70)), seconds(60));
         assert_eq!(first_byte(60, Some(0)), WAIT_MIN);

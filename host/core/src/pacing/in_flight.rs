@@ -8,6 +8,8 @@ use super::{FORGET, Reply};
 /// The cap rises by one request in this time.
 const RISE_EVERY: Duration = Duration::from_millis(250);
 const SAMPLES_MAX: usize = 64;
+/// Requests that start together arrive in any order, so one refusal below the cap doesn't disprove it.
+const DOUBTS_MAX: u8 = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct InFlight {
@@ -18,6 +20,8 @@ pub(super) struct InFlight {
     accepted: VecDeque<usize>,
     /// The cap, and when it was set.
     cap: Option<(usize, Instant)>,
+    /// By how many the refusals at a load that is usually accepted outnumber the others.
+    doubts: u8,
     disproved_at: Option<Instant>,
 }
 
@@ -56,17 +60,41 @@ impl InFlight {
             return;
         }
         self.requests.range_mut(index..).for_each(|(_, beside)| *beside = beside.saturating_sub(1));
+        if self.disproved_at.is_some_and(|at| now <= at + FORGET) {
+            return;
+        }
         let mut accepted = Vec::from(self.accepted.clone());
         accepted.sort_unstable();
         let usual = accepted.get(accepted.len() / 2).copied().unwrap_or(0);
         // A later request may have overtaken it.
-        let overtaken = usize::from(index < self.requests.len() && beside < usual);
-        let beside = beside + overtaken;
-        if beside < usual {
-            self.cap = None;
-            self.disproved_at = Some(now);
-        } else if beside > 0 && self.disproved_at.is_none_or(|at| now > at + FORGET) {
-            self.cap = Some((beside, now));
+        let beside = beside + usize::from(index < self.requests.len() && beside < usual);
+        self.doubts = if beside < usual { self.doubts + 1 } else { self.doubts.saturating_sub(1) };
+        if self.doubts >= DOUBTS_MAX {
+            (self.cap, self.doubts, self.disproved_at) = (None, 0, Some(now));
+        } else if beside > 0 {
+            self.cap = Some((beside.max(usual), now));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Starts five requests together for each of `refused`, which is the position of the one that is refused.
+    fn cap_after(refused: &[usize]) -> Option<usize> {
+        let (mut in_flight, now) = (InFlight::default(), Instant::now());
+        for refused in refused {
+            let mut numbers: Vec<u64> = (0..5).map(|_| in_flight.start()).collect();
+            in_flight.end(numbers.remove(*refused), Reply::Busy, now);
+            numbers.into_iter().for_each(|number| in_flight.end(number, Reply::Accepted, now));
+        }
+        in_flight.cap.map(|(cap, _)| cap)
+    }
+
+    #[test]
+    fn the_cap_survives_requests_that_were_overtaken_but_not_refusals_at_any_load() {
+        assert_eq!(cap_after(&[4, 0, 4, 0, 0, 4]), Some(4));
+        assert_eq!(cap_after(&[4, 0, 0, 0, 4]), None);
     }
 }

@@ -121,7 +121,7 @@ fn no_secret_is_stored_and_an_erasure_leaves_only_a_follow_up(stage: Stage) {
     assert!(std::fs::read(stage.path().join("outbox.db-wal")).unwrap_or_default().is_empty());
     let after = dump(&stage.database);
     let left = Vec::from_iter(after.lines().filter(|row| row.contains(NAME)));
-    assert!(!left.is_empty() && left.iter().all(|row| row.contains(" receipts ")), "{left:#?}");
+    assert!(!left.is_empty() && left.iter().all(|row| row.contains(" receipts")), "{left:#?}");
 }
 
 #[test]

@@ -27,12 +27,12 @@ pub fn senders(folder: &Path) -> Vec<Sender> {
     let sender = |name, file, fewer, goal| Sender { name, file, manifest: "", fewer, goal };
     let mut senders = vec![
         sender("builtin:webhook", None, 1, None),
-        sender("JavaScript project", Some(built), 2, Some("at least 2")),
-        sender("JavaScript source file", Some(source), 2, Some("at least 2")),
+        sender("JavaScript project", Some(built), 2, Some("at least 0.6")),
+        sender("JavaScript source file", Some(source), 2, Some("at least 0.6")),
     ];
     let tool = tools::tool("componentize-py");
     let file = Some(project(folder, "python", "webhook.py", "app.py", &tool.join("bin")));
-    senders.push(sender("Python", file.clone(), 10, Some("at least 0.35")));
+    senders.push(sender("Python", file.clone(), 10, None));
     senders.push(Sender { manifest: "instances.reuse = 1000", ..sender("Python with reuse", file, 2, None) });
     senders
 }

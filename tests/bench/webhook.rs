@@ -1,4 +1,4 @@
-//! Signed webhooks through `builtin:webhook`, beside a bare loop of hyper and beside graphile-worker with `fetch`.
+//! Signed webhooks through `builtin:webhook`, beside a bare loop of hyper and beside graphile-worker with undici.
 
 use std::path::Path;
 use std::sync::Arc;

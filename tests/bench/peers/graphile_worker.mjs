@@ -5,6 +5,7 @@
 import { createHmac } from "node:crypto";
 import pg from "pg";
 import { Logger, run, runMigrations } from "graphile-worker";
+import { request } from "undici";
 
 const [connectionString, count] = [process.argv[2], Number(process.argv[3])];
 const [url, key, body] = process.argv.slice(4);
@@ -19,8 +20,9 @@ async function post(id) {
     "webhook-timestamp": timestamp,
     "webhook-signature": `v1,${signature}`,
   };
-  const answer = await fetch(url, { method: "POST", headers, body });
-  await answer.arrayBuffer();
+  // `fetch` would take most of the time.
+  const response = await request(url, { method: "POST", headers, body });
+  await response.body.dump();
 }
 
 const pool = new pg.Pool({ connectionString, max: 20 });

@@ -1,0 +1,150 @@
+"""Starts a database in a temporary folder. Its commits wait for the disk."""
+
+import glob
+import os
+import shutil
+import socket
+import sqlite3
+import subprocess
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, closing
+from pathlib import Path
+from typing import Protocol
+
+# Servers refuse to run as root.
+USER = "nobody" if os.geteuid() == 0 else None
+PAYLOAD = ('{"key":"', '","n":', ',"note":"' + "x" * 120 + '"}')
+
+
+class Database(Protocol):
+    port: int
+
+    def url(self, port: int) -> str: ...
+
+    def fill(self, count: int, key: str) -> None:
+        """Replaces all messages. `key` is an expression of the message's number `i`."""
+        ...
+
+
+def free_port() -> int:
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return probe.getsockname()[1]
+
+
+def wait_for(condition: Callable[[], bool], seconds: float) -> bool:
+    deadline = time.monotonic() + seconds
+    while not condition():
+        if time.monotonic() > deadline:
+            return False
+        time.sleep(0.05)
+    return True
+
+
+def spawn(stack: ExitStack, command: list[str], folder: Path, user: str | None = None) -> subprocess.Popen[bytes]:
+    """Starts a process that is terminated with the stack."""
+    process = subprocess.Popen(command, cwd=folder, user=user, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    stack.callback(process.wait)
+    stack.callback(process.terminate)
+    return process
+
+
+def output(command: list[str], folder: Path, user: str | None = None, stdin: str = "") -> str:
+    done = subprocess.run(command, cwd=folder, user=user, input=stdin, capture_output=True, text=True)
+    if done.returncode:
+        raise SystemExit(f"{command[0]} failed: {done.stderr.strip()}")
+    return done.stdout.strip()
+
+
+def succeeds(command: list[str]) -> bool:
+    return subprocess.run(command, capture_output=True).returncode == 0
+
+
+class Postgres:
+    def __init__(self, stack: ExitStack, folder: Path) -> None:
+        self.folder = folder
+        self.port = free_port()
+        self.programs = max(glob.glob("/usr/lib/postgresql/*/bin"))
+        output([f"{self.programs}/initdb", "-D", "data", "-U", "postgres", "--auth=trust", "-E", "UTF8", "--locale=C"], folder, USER)
+        settings = [
+            f"--port={self.port}",
+            "--unix_socket_directories=",
+            "--shared_buffers=1GB",
+            "--max_wal_size=4GB",
+            "--shared_preload_libraries=pg_stat_statements",
+        ]
+        spawn(stack, [f"{self.programs}/postgres", "-D", "data", *settings], folder, USER)
+        wait_for(lambda: succeeds([f"{self.programs}/pg_isready", "-h", "127.0.0.1", "-p", str(self.port)]), 30)
+        self.sql("create extension pg_stat_statements")
+
+    def url(self, port: int) -> str:
+        return f"postgres://postgres@127.0.0.1:{port}/postgres"
+
+    def sql(self, statements: str) -> str:
+        command = [f"{self.programs}/psql", "-XqAt", "-v", "ON_ERROR_STOP=1", self.url(self.port)]
+        return output(command, self.folder, stdin=statements)
+
+    def fill(self, count: int, key: str) -> None:
+        self.sql(f"""
+            truncate outbox, outbox_keys;
+            insert into outbox (topic, key, payload)
+            select 'orders', k, concat('{PAYLOAD[0]}', k, '{PAYLOAD[1]}', i, '{PAYLOAD[2]}')::json
+            from generate_series(1, {count}) as i, concat('k', {key}) as k;
+            vacuum analyze outbox;
+            checkpoint""")
+
+    def work(self) -> tuple[float, float]:
+        """Returns the statements and the bytes of WAL so far."""
+        statements, wal = self.sql("select sum(calls), pg_current_wal_lsn() - '0/0' from pg_stat_statements").split("|")
+        return float(statements), float(wal)
+
+    def transactions_per_second(self, port: int, clients: int, script: str) -> float:
+        command = [f"{self.programs}/pgbench", "-n", "-Mprepared", f"-c{clients}", "-T3", "-f-", self.url(port)]
+        return float(output(command, self.folder, stdin=script).split("tps = ")[1].split()[0])
+
+
+class MariaDb:
+    def __init__(self, stack: ExitStack, folder: Path) -> None:
+        self.folder = folder
+        self.port = free_port()
+        common = ["--no-defaults", f"--datadir={folder}/data", f"--tmpdir={folder}"]
+        output(["mariadb-install-db", *common, "--auth-root-authentication-method=normal"], folder, USER)
+        server = shutil.which("mariadbd") or "/usr/sbin/mariadbd"
+        settings = [f"--port={self.port}", "--bind-address=127.0.0.1", f"--socket={folder}/socket", "--innodb-buffer-pool-size=1G"]
+        spawn(stack, [server, *common, *settings], folder, USER)
+        self.client = ["mariadb", "--no-defaults", f"--socket={folder}/socket", "--user=root"]
+        wait_for(lambda: succeeds([*self.client, "-e", "create database shop"]), 60)
+
+    def url(self, port: int) -> str:
+        return f"mysql://root@127.0.0.1:{port}/shop"
+
+    def fill(self, count: int, key: str) -> None:
+        statements = f"""
+            truncate outbox;
+            truncate outbox_keys;
+            insert into outbox (topic, `key`, payload)
+            select 'orders', k, concat('{PAYLOAD[0]}', k, '{PAYLOAD[1]}', i, '{PAYLOAD[2]}')
+            from (select i, concat('k', floor({key})) as k from (select seq as i from seq_1_to_{count}) as numbers) as messages
+            order by i"""
+        output([*self.client, "shop"], self.folder, stdin=statements)
+
+
+class Sqlite:
+    port = 0
+
+    def __init__(self, _: ExitStack, folder: Path) -> None:
+        self.path = folder / "outbox.db"
+
+    def url(self, port: int) -> str:
+        return f"sqlite:{self.path}"
+
+    def fill(self, count: int, key: str) -> None:
+        with closing(sqlite3.connect(self.path)) as connection:
+            connection.executescript(f"""
+                delete from outbox;
+                delete from outbox_keys;
+                with recursive numbers (i) as (select 1 union all select i + 1 from numbers where i < {count})
+                insert into outbox (topic, key, payload)
+                select 'orders', k, '{PAYLOAD[0]}' || k || '{PAYLOAD[1]}' || i || '{PAYLOAD[2]}'
+                from (select i, 'k' || ({key}) as k from numbers);""")

@@ -1,3 +1,16 @@
+-- A UUID version 7, as 0001_outbox.sql describes it. The time is read once, in 4096ths of a millisecond. PL/pgSQL evaluates this
+-- without planning a query, which the function of that migration does in every statement.
+create or replace function {new_id}() returns uuid
+language plpgsql volatile parallel safe
+as $outboxd_body$
+begin
+    return (
+        overlay(lpad(to_hex(floor(extract(epoch from clock_timestamp()) * 4096000)::bigint), 15, '0') placing '7' from 13 for 0)
+            || right(gen_random_uuid()::text, 17)
+    )::uuid;
+end
+$outboxd_body$;
+
 -- Internal. Fails if the routine that calls it is a copy of this one, in a schema that was cloned or renamed. Its body would still
 -- name this outbox. A function cannot know its own schema, so the caller is found in the call stack, where it lacks its schema
 -- if the search path led to it when the session first called it. The path may have changed since, so a schema that the statement

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement, Transition};
-use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
 use outboxd_store::{ClaimTerms, Due, OutboxEndpoints, SleeperPage, StoreError, Wake};
 use tokio::sync::watch;
 
@@ -99,17 +99,29 @@ impl DeliveryStore for Observed {
         self.inner.renew(held, lease).await
     }
 
-    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        let statuses = self.inner.settle(settlements, notes).await?;
+    async fn release_successors(&self, successors: &Successors) -> Result<u64, StoreError> {
+        self.inner.release_successors(successors).await
+    }
+
+    async fn settle(
+        &self,
+        settlements: &[Settlement],
+        notes: &Notes,
+        successors: Option<&Successors>,
+    ) -> Result<Settled, StoreError> {
+        let settled = self.inner.settle(settlements, notes, successors).await?;
         let now = Instant::now();
-        let delivered = settlements.iter().zip(&statuses).filter(|(settlement, status)| {
+        let delivered = settlements.iter().zip(&settled.statuses).filter(|(settlement, status)| {
             settlement.transition == Transition::Delivered && **status == LeaseStatus::Held
         });
         let delivered: Vec<_> = delivered.map(|(settlement, _)| (settlement.id, now)).collect();
         let count = delivered.len() as u64;
         self.seen.times().delivered.extend(delivered);
-        self.seen.counts.send_modify(|counts| counts.delivered += count);
-        Ok(statuses)
+        self.seen.counts.send_modify(|counts| {
+            counts.delivered += count;
+            counts.claimed += settled.successors.len() as u64;
+        });
+        Ok(settled)
     }
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {

@@ -11,7 +11,7 @@ use outboxd_core::{
     Admission, Checkpoint, Claim, Held, Lane, LeaseStatus, MessageId, Order, Outcome, RetryPolicy, Settlement,
 };
 use outboxd_relay::delivery::RelayOptions;
-use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
 use outboxd_store::{
     ClaimTerms, Due, MemoryMessage, MemoryStore, OutboxAdmin, OutboxEndpoints, SleeperPage, StoreError, Wake,
 };
@@ -107,9 +107,18 @@ impl DeliveryStore for Watched {
         self.store.renew(held, lease).await
     }
 
-    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release_successors(&self, successors: &Successors) -> Result<u64, StoreError> {
+        self.store.release_successors(successors).await
+    }
+
+    async fn settle(
+        &self,
+        settlements: &[Settlement],
+        notes: &Notes,
+        successors: Option<&Successors>,
+    ) -> Result<Settled, StoreError> {
         self.meet_lock(settlements.iter().map(|settlement| settlement.id)).await?;
-        self.store.settle(settlements, notes).await
+        self.store.settle(settlements, notes, successors).await
     }
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
-use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
 use outboxd_store::{ClaimTerms, Due, MemoryStore, OutboxEndpoints, SleeperPage, StoreError, Wake};
 use tokio::time::{Instant, sleep};
 
@@ -203,28 +203,33 @@ impl FaultyStore {
         &self,
         settlements: &[Settlement],
         notes: &Notes,
-        statement: Statement,
-    ) -> Result<Vec<LeaseStatus>, StoreError> {
+        statement: Statement<'_>,
+    ) -> Result<Settled, StoreError> {
         let answer = self.travel(What::Write).await.inspect_err(|_| {
             self.ledger.note(|seen| seen.unknown_not_landed += 1);
         })?;
-        let statuses = match statement {
-            Statement::Settle => self.inner.settle(settlements, notes).await?,
-            Statement::Release => self.inner.release(settlements, notes).await?,
+        let settled = match statement {
+            Statement::Settle(successors) => self.inner.settle(settlements, notes, successors).await?,
+            Statement::Release => self.inner.release(settlements, notes).await?.into(),
         };
-        for (settlement, status) in settlements.iter().zip(&statuses) {
+        for (settlement, status) in settlements.iter().zip(&settled.statuses) {
             let wait = notes.get(&settlement.id).and_then(|note| note.wait);
             self.ledger.settled(settlement, wait, *status);
+        }
+        if let Statement::Settle(Some(successors)) = statement {
+            let claims = Vec::from_iter(settled.successors.iter().map(|(claim, _)| claim.clone()));
+            self.ledger.claimed(&claims, successors.lease, &self.link, answer == Answer::Arrives);
+            self.ledger.successors_claimed(successors.lease_id, &claims);
         }
         if answer == Answer::Lost {
             self.ledger.note(|seen| seen.unknown_landed += 1);
         }
-        self.answer(answer, statuses).await
+        self.answer(answer, settled).await
     }
 }
 
-enum Statement {
-    Settle,
+enum Statement<'a> {
+    Settle(Option<&'a Successors>),
     Release,
 }
 
@@ -312,12 +317,24 @@ impl DeliveryStore for FaultyStore {
         claimed
     }
 
-    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.write(settlements, notes, Statement::Settle).await
+    async fn release_successors(&self, successors: &Successors) -> Result<u64, StoreError> {
+        let answer = self.travel(What::Write).await?;
+        let released = self.inner.release_successors(successors).await?;
+        self.ledger.successors_released(successors.lease_id, released);
+        self.answer(answer, released).await
+    }
+
+    async fn settle(
+        &self,
+        settlements: &[Settlement],
+        notes: &Notes,
+        successors: Option<&Successors>,
+    ) -> Result<Settled, StoreError> {
+        self.write(settlements, notes, Statement::Settle(successors)).await
     }
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.write(released, notes, Statement::Release).await
+        Ok(self.write(released, notes, Statement::Release).await?.statuses)
     }
 
     async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {

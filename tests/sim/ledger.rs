@@ -68,6 +68,8 @@ struct Inner {
     /// Leases that were given back: a call under one was interrupted as its relay stopped.
     given_back: HashSet<LeaseId>,
     granted: HashMap<LeaseId, Instant>,
+    /// The messages that settles have claimed, by the lease ID that the relay chose.
+    successors: HashMap<LeaseId, Vec<Held>>,
     /// The plugin's answer under each lease.
     answers: HashMap<LeaseId, Outcome>,
     /// When a relay was told that its lease is lost.
@@ -152,6 +154,32 @@ impl Ledger {
             inner.granted.insert(claim.lease_id, now);
             inner.seen.lapses += u64::from(lapsed);
         }
+    }
+
+    /// A settle that asked for successors under `lease_id` has claimed these.
+    pub fn successors_claimed(&self, lease_id: LeaseId, claims: &[Claim]) {
+        let mut inner = self.inner();
+        inner.seen.successors += claims.len() as u64;
+        inner.successors.insert(
+            lease_id,
+            claims.iter().map(|claim| Held { id: claim.message.id, lease_id: claim.lease_id }).collect(),
+        );
+    }
+
+    /// Their leases end together, so it has released all that still had theirs, or none.
+    pub fn successors_released(&self, lease_id: LeaseId, count: u64) {
+        let mut inner = self.inner();
+        let mut released = 0;
+        for held in inner.successors.remove(&lease_id).into_iter().flatten().filter(|_| count > 0) {
+            let entry = inner.messages.entry(held.id).or_default();
+            if let Some(lease) = entry.lease.take_if(|lease| lease.id == held.lease_id) {
+                assert!(!lease.is_known, "{} was released although its relay knew of it", held.id);
+                entry.attempts -= 1;
+                released += 1;
+            }
+        }
+        assert_eq!(released, count, "other messages than a settle's successors were released");
+        inner.seen.successors_released += count;
     }
 
     pub fn renewed(&self, id: MessageId, lease_id: LeaseId, status: LeaseStatus, lease: Duration) {

@@ -9,7 +9,9 @@
 
 mod assembly;
 mod beside;
+mod busy_keys;
 mod concurrency;
+mod database;
 mod due_bounds;
 mod effects;
 mod embedded;
@@ -109,6 +111,7 @@ fn under_faults_every_message_ends_and_every_duplicate_is_explained() {
     assert!(seen.interrupted > 0, "no call was interrupted by a stop");
     assert!(seen.discarded_under_way > 0 && seen.redriven > 0, "nobody discarded or redrove anything");
     assert!(seen.in_order > 0, "no key had a second message");
+    assert!(seen.successors > 0, "no settle claimed a key's next message");
     assert!(seen.skipped > 0, "no key was blocked");
     assert!(seen.rests > 0, "no key had to rest");
     assert!(seen.rests_asked_for > 0 && seen.rests_of_failures > 0, "no target asked for rest, or none failed often");

@@ -2,24 +2,19 @@
 //! wait for each other's databases.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route, adapt};
-use outboxd_core::failure::Position;
-use outboxd_core::{
-    Admission, Checkpoint, Claim, Draft, FollowUp, Held, Lane, LeaseStatus, MessageId, Order, Outcome, Rate,
-    RetryPolicy, Settlement,
-};
+use outboxd_core::{Admission, Claim, Draft, FollowUp, Order, Outcome, Rate, RetryPolicy};
 use outboxd_relay::delivery::{Relay, RelayOptions, Stopped};
-use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
-use outboxd_store::{ClaimTerms, Due, MemoryMessage, MemoryStore, OutboxEndpoints, SleeperPage, StoreError, Wake};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::assembly::dispatcher;
+use crate::database::Database;
 use crate::faults::Dice;
 
 const RELAY_CONCURRENCY: usize = 20;
@@ -28,113 +23,6 @@ const PLUGIN_CONCURRENCY: usize = 8;
 const RATE: f64 = 20.0;
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
-
-/// One outbox's database.
-#[derive(Default)]
-struct Database {
-    store: MemoryStore,
-    /// The time that a statement takes beyond a millisecond.
-    latency_ms: AtomicU64,
-    claims_hang: AtomicBool,
-    settles_hang: AtomicBool,
-    statements: AtomicU64,
-    claims: AtomicU64,
-    released: AtomicU64,
-}
-
-impl Database {
-    fn publish(&self, topic: &str, count: usize) {
-        for _ in 0..count {
-            self.store.put(MemoryMessage { topic: topic.into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
-        }
-    }
-
-    async fn statement(&self, hangs: Option<&AtomicBool>) {
-        self.statements.fetch_add(1, Relaxed);
-        sleep(Duration::from_millis(1 + self.latency_ms.load(Relaxed))).await;
-        while hangs.is_some_and(|hangs| hangs.load(Relaxed)) {
-            sleep(10 * MS).await;
-        }
-    }
-}
-
-#[async_trait]
-impl DeliveryStore for Database {
-    async fn due_topics(&self) -> Result<Due, StoreError> {
-        self.statement(None).await;
-        self.store.due_topics().await
-    }
-
-    async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
-        self.claims.fetch_add(1, Relaxed);
-        self.statement(Some(&self.claims_hang)).await;
-        self.store.claim(lanes, terms).await
-    }
-
-    async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.statement(None).await;
-        self.store.renew(held, lease).await
-    }
-
-    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.statement(Some(&self.settles_hang)).await;
-        self.store.settle(settlements, notes).await
-    }
-
-    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.released.fetch_add(released.len() as u64, Relaxed);
-        self.statement(Some(&self.settles_hang)).await;
-        self.store.release(released, notes).await
-    }
-
-    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
-        self.store.save(held, checkpoint).await
-    }
-
-    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
-        self.store.saved(held).await
-    }
-
-    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
-        self.statement(None).await;
-        self.store.live_topics().await
-    }
-
-    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
-        self.statement(None).await;
-        self.store.waiting(kind, page).await
-    }
-
-    async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError> {
-        self.statement(None).await;
-        self.store.wake(topic, messages).await
-    }
-
-    fn can_wake(&self) -> bool {
-        self.store.can_wake()
-    }
-
-    async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
-        self.statement(None).await;
-        self.store.cancelled(ids).await
-    }
-
-    fn endpoints(&self) -> Option<&dyn OutboxEndpoints> {
-        self.store.endpoints()
-    }
-
-    async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
-        self.store.missing_insert().await
-    }
-
-    async fn wait_for_work(&self, at_most: Duration) -> Wake {
-        self.store.wait_for_work(at_most).await
-    }
-
-    fn watches(&self) -> bool {
-        true
-    }
-}
 
 /// The plugins, each named by its topics up to the dot.
 #[derive(Clone, Default)]

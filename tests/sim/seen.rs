@@ -60,6 +60,9 @@ seen! {
     redriven,
     /// Claims in an ordered topic, of a message that was not the first of its key.
     in_order,
+    /// Messages that a settle claimed, and those that were released because its response was lost.
+    successors,
+    successors_released,
     /// Dead letters that blocked their key until a person let it go on.
     skipped,
     /// Keys that a plugin wished to rest.

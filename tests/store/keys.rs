@@ -293,9 +293,6 @@ async fn a_key_with_nothing_left_is_forgotten(store: TestStore) {
     for claim in store.claim_by_key(9, BLOCK).await {
         store.settle_one(&claim, Transition::Delivered).await;
     }
-    assert_eq!(store.key_states().await.len(), 2);
-
-    assert_eq!(store.claim_by_key(9, BLOCK).await, []);
 
     assert_eq!(store.key_states().await, []);
     assert_eq!(store.admin.ordered_topics().await.unwrap(), Vec::<String>::new());

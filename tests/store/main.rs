@@ -28,8 +28,8 @@ mod conformance;
 mod connecting;
 /// A dedup key lets one message in.
 mod dedup;
-/// Random sequences of operations: the stores answer alike.
 mod deploys;
+/// Random sequences of operations: the stores answer alike.
 mod differential;
 /// `outbox_publish()` from other languages.
 mod drivers;
@@ -79,8 +79,8 @@ mod races;
 mod records;
 /// Rows that a database refuses to write.
 mod refused;
-/// Latest wins.
 mod repair;
+/// Latest wins.
 mod replace;
 /// Delivered messages that are sent again.
 mod replay;
@@ -96,14 +96,15 @@ mod schema;
 mod servers;
 /// The values that a settle writes.
 mod settle;
-/// Open snapshots.
 mod shared_limits;
+/// Open snapshots.
 mod snapshot;
 /// SQLite's system calls, made to fail.
 #[cfg(target_os = "linux")]
 mod sqlite_calls;
-/// Every operation, disturbed at each of its steps.
 mod stable_ids;
+mod successors;
+/// Every operation, disturbed at each of its steps.
 mod sweep;
 /// The Rust client's test helpers.
 mod test_helpers;

@@ -77,7 +77,7 @@ pub const CLAIM_HEAD: &str = "claim (text[], bigint[], bigint, bigint, bigint, b
 pub const FROM_START: &str = "'{0}', '{00000000-0000-0000-0000-000000000000}'";
 pub const CLAIM: &str = include_str!("../../host/store/src/postgres/sql/claim.sql");
 pub const DUE_TOPICS: &str = include_str!("../../host/store/src/postgres/sql/due_topics.sql");
-pub const SETTLE_HEAD: &str = "settle (uuid[], uuid[], text[], bigint[], text[], text[], text[], boolean[], bigint[], text[], bigint[], boolean[], boolean[])";
+pub const SETTLE_HEAD: &str = "settle (uuid[], uuid[], bigint, bigint)";
 pub const SETTLE: &str = include_str!("../../host/store/src/postgres/sql/settle.sql");
 pub const RELEASE: &str = include_str!("../../host/store/src/postgres/sql/release.sql");
 pub const RENEW: &str = include_str!("../../host/store/src/postgres/sql/renew.sql");
@@ -328,9 +328,9 @@ pub async fn settles(connection: &mut PgConnection, rows: &str) -> BTreeMap<&'st
     for (statement, arguments) in [
         (
             "settle",
-            "ids, leases, states, waits, nothing, nothing, entries, frees, waits, nothing, waits, frees, releases",
+            "ids, leases, 30000, 1048576, topics, leases[1], entries, states, waits, nothing, nothing, frees, waits, nothing, waits, frees, releases",
         ),
-        ("settle_delete", "ids, leases, frees"),
+        ("settle_delete", "ids, leases, 30000, 1048576, topics, leases[1], frees"),
         ("settle_delete_keyless", "ids, leases"),
         ("settle_update_keyless", "ids, leases, states, waits, nothing, nothing, entries"),
         ("release", "ids, leases, waits, nothing, nothing, entries"),
@@ -342,7 +342,8 @@ pub async fn settles(connection: &mut PgConnection, rows: &str) -> BTreeMap<&'st
              from (
                  select coalesce(array_agg(id), '{{}}') as ids, coalesce(array_agg(lease), '{{}}') as leases,
                      array_agg('delivered'::text) as states, array_agg(0::bigint) as waits, array_agg(null::text) as nothing,
-                     array_agg('{{}}'::text) as entries, array_agg(true) as frees, array_agg(false) as releases
+                     array_agg('{{}}'::text) as entries, array_agg(true) as frees, array_agg(false) as releases,
+                     array['busy'] as topics
                  from ({rows}) as rows (id, lease)
              ) as arrays",
             literals.join(", ")

@@ -14,6 +14,7 @@ const CLAIM_BY_KEY: &str = include_str!("../../host/store/src/postgres/sql/claim
 const CLAIM_BY_KEY_HEAD: &str =
     "claim_by_key (text[], bigint[], bigint, bigint, bigint, bigint, bigint, boolean[], boolean, bigint[], uuid[])";
 const SETTLE_DELETE: &str = include_str!("../../host/store/src/postgres/sql/settle_delete.sql");
+const SETTLE_DELETE_HEAD: &str = "settle_delete (uuid[], uuid[], bigint, bigint)";
 const SETTLE_DELETE_KEYLESS: &str = include_str!("../../host/store/src/postgres/sql/settle_delete_keyless.sql");
 const SETTLE_UPDATE_KEYLESS: &str = include_str!("../../host/store/src/postgres/sql/settle_update_keyless.sql");
 const FREE_DISCARDED: &str = include_str!("../../host/store/src/postgres/sql/free_discarded.sql");
@@ -148,12 +149,12 @@ async fn the_end_of_turns_reads_only_their_keys() {
     }
     let mut connection = store.postgres_connection().await;
     prepare(&mut connection, SETTLE_HEAD, SETTLE).await;
-    prepare(&mut connection, "settle_delete (uuid[], uuid[], boolean[])", SETTLE_DELETE).await;
+    prepare(&mut connection, SETTLE_DELETE_HEAD, SETTLE_DELETE).await;
     prepare(&mut connection, "free_discarded (uuid[])", FREE_DISCARDED).await;
     let arguments: (String, String, String) = sqlx::query_as(
         "select
-             string_agg(quote_literal(a.text), ', ' order by a.place) filter (where a.place <= 13),
-             string_agg(quote_literal(a.text), ', ' order by a.place) filter (where a.place in (1, 2, 8)),
+             string_agg(quote_literal(a.text), ', ' order by a.place),
+             string_agg(quote_literal(a.text), ', ' order by a.place) filter (where a.place <= 6 or a.place = 12),
              (select quote_literal(array_agg(id)::text) from shop.outbox where state = 'dead')
          from (
              select array_agg(id)::text as ids, array_agg(lease_id)::text as leases, array_agg('dead'::text)::text as states,
@@ -162,8 +163,9 @@ async fn the_end_of_turns_reads_only_their_keys() {
              from shop.outbox where state = 'processing'
          ) as s
          cross join lateral (values
-             (1, ids), (2, leases), (3, states), (4, zeros), (5, reasons), (6, reasons), (7, entries), (8, frees), (9, zeros),
-             (10, causes), (11, ones), (12, frees), (13, releases)
+             (1, ids), (2, leases), (3, '30000'), (4, '1048576'), (5, '{busy}'), (6, gen_random_uuid()::text), (7, entries),
+             (8, states), (9, zeros), (10, reasons), (11, reasons), (12, frees), (13, zeros), (14, causes), (15, ones),
+             (16, frees), (17, releases)
          ) as a (place, text)",
     )
     .fetch_one(&mut connection)
@@ -199,7 +201,7 @@ async fn new_keys_are_not_compared_each_with_each() {
     plan_as_a_relay(&mut connection).await;
     prepare(&mut connection, READ_TURNS_HEAD, READ_TURNS).await;
     prepare(&mut connection, "write_turns (text)", WRITE_TURNS).await;
-    prepare(&mut connection, "settle_delete (uuid[], uuid[], boolean[])", SETTLE_DELETE).await;
+    prepare(&mut connection, SETTLE_DELETE_HEAD, SETTLE_DELETE).await;
 
     let write = write_turns(&mut connection, true).await;
     for execute in [&executes(READ_TURNS_HEAD, "'{busy}', 1000, 1000, true, 1, false"), &write] {
@@ -215,9 +217,10 @@ async fn new_keys_are_not_compared_each_with_each() {
         sqlx::query_as(leases).fetch_one(&mut connection).await.unwrap();
     // The settings are those of the connections that settle.
     set(&mut connection, "enable_nestloop", "off").await;
-    let settle = format!("execute settle_delete ('{ids}', '{leases}', '{in_order}')");
+    let settle = format!("execute settle_delete ('{ids}', '{leases}', 30000, 1048576, '{{busy}}', null, '{in_order}')");
     let (cost, plan) = Cost::of(&mut connection, &settle).await;
-    assert!(cost.keys_read <= 1000.0 && cost.mismatches == 0.0, "{cost:?}:\n{plan:#}");
+    // Each key is read to lock it, and the 200 whose slots are freed again to delete them.
+    assert!(cost.keys_read <= 1200.0 && cost.mismatches == 0.0, "{cost:?}:\n{plan:#}");
 }
 
 /// Connections keep their plans, and a relay may start long before its first backlog.
@@ -247,7 +250,7 @@ async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
     }
     for (head, text) in [
         (SETTLE_HEAD, SETTLE),
-        ("settle_delete (uuid[], uuid[], boolean[])", SETTLE_DELETE),
+        (SETTLE_DELETE_HEAD, SETTLE_DELETE),
         ("settle_delete_keyless (uuid[], uuid[])", SETTLE_DELETE_KEYLESS),
         ("settle_update_keyless (uuid[], uuid[], text[], bigint[], text[], text[], text[])", SETTLE_UPDATE_KEYLESS),
         ("release (uuid[], uuid[], bigint[], text[], text[], text[])", RELEASE),
@@ -339,6 +342,6 @@ async fn plan_as_a_relay(connection: &mut PgConnection) {
 
 /// The EXECUTE text of a statement that was prepared with `head`.
 fn executes(head: &str, arguments: &str) -> String {
-    let free_keys = if head == READ_TURNS_HEAD { ", '{0}'" } else { "" };
+    let free_keys = if head == READ_TURNS_HEAD { ", '{0}', '{true}'" } else { "" };
     format!("execute {} ({arguments}, {FROM_START}{free_keys})", head.split(' ').next().unwrap_or_default())
 }

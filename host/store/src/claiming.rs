@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 
 use async_trait::async_trait;
 use outboxd_core::due_bounds::{DueBounds, Starts};
@@ -30,6 +30,8 @@ pub(crate) type Taken = (Claim, Previous);
 pub(crate) struct ClaimState {
     /// Number of claims since keys were last arranged.
     unarranged: AtomicU32,
+    /// Whether that changed a key. More new keys probably follow then, which should get slots before the relay runs idle.
+    found_keys: AtomicBool,
     pub(crate) bounds: Mutex<DueBounds>,
     pub(crate) lookahead: Mutex<Lookahead>,
 }
@@ -38,6 +40,13 @@ impl ClaimState {
     /// Returns where the due messages and the free keys of these lanes begin.
     pub(crate) fn bounds_of(&self, lanes: &[Lane]) -> Starts {
         self.bounds.lock().starts(lanes.iter().map(|lane| &lane.topic))
+    }
+
+    /// Counts the messages that a settle has claimed, since they too leave dead index entries.
+    pub(crate) fn count_successors(&self, successors: &[Taken]) {
+        for (topic, count) in found(successors) {
+            self.bounds.lock().claimed(&topic, count, false);
+        }
     }
 }
 
@@ -109,24 +118,23 @@ async fn claim_oldest(
     if lanes.is_empty() {
         return Ok(Default::default());
     }
-    let (mut claims, unarranged) = (store.take(lanes, terms, starts).await?, &store.state().unarranged);
+    let ClaimState { unarranged, found_keys, .. } = store.state();
+    let mut claims = store.take(lanes, terms, starts).await?;
     let found = found(&claims);
     let found = |lane: &Lane| found.get(&lane.topic).copied().unwrap_or(0);
     let by_key = lanes.iter().filter(|lane| is_by_key(lane));
     let (idle, busy): (Vec<Lane>, Vec<Lane>) = by_key.cloned().partition(|lane| found(lane) < lane.idle);
     let is_short = |lane: &&Lane| matches!(lane.order, Order::Limited { .. }) && found(lane) < lane.slots;
+    let expects_keys = found_keys.load(Relaxed) && busy.iter().any(|lane| found(lane) < lane.slots);
     let (asked, mode) = if !idle.is_empty() {
         (idle, ArrangeMode::Idle)
-    } else if !busy.is_empty() && unarranged.fetch_add(1, Relaxed) >= ARRANGE_EVERY {
+    } else if expects_keys || (!busy.is_empty() && unarranged.fetch_add(1, Relaxed) >= ARRANGE_EVERY) {
         (busy, ArrangeMode::Busy)
     } else {
         (busy.iter().filter(is_short).cloned().collect(), ArrangeMode::Ended)
     };
     if asked.is_empty() {
         return Ok((claims, false));
-    }
-    if mode != ArrangeMode::Ended {
-        unarranged.store(0, Relaxed);
     }
     // While the relay is saturated, a retry might keep a slot for long without using it.
     let is_saturated = mode == ArrangeMode::Busy && terms.pick == Pick::OLDEST;
@@ -135,6 +143,10 @@ async fn claim_oldest(
         Err(error) if claims.is_empty() => return Err(error),
         changed => changed.unwrap_or(0),
     };
+    if mode != ArrangeMode::Ended {
+        unarranged.store(0, Relaxed);
+        found_keys.store(changed > 0, Relaxed);
+    }
     let left = left(&asked, &claims);
     if changed > 0 && !left.is_empty() {
         match store.take(&left, terms, starts).await {

@@ -8,6 +8,7 @@ use outboxd_core::failure::{Carryover, Position, Previous, Sleeper, Wait};
 use outboxd_core::transcript::Transcript;
 use outboxd_core::{Checkpoint, Claim, Draft, Held, Lane, LeaseStatus, MessageId, Settlement};
 
+pub use crate::successors::{Settled, Successors};
 use crate::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 
 /// The result of a claim.
@@ -72,13 +73,24 @@ pub trait DeliveryStore: Send + Sync {
     /// message. `Lost` means that another relay may hold the message, so stop the call and don't settle.
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError>;
 
-    /// Writes the transitions whose lease is still held, and reports the others as `Lost`. Returns the statuses in the
-    /// order of `settlements`, which must not repeat a message or contain `Released`. In an ordered topic, a freed slot
-    /// passes to the key's next message immediately, unless the key is paused.
+    /// Writes the transitions whose lease is still held, and reports the others as `Lost`. `settlements` must not repeat a
+    /// message or contain `Released`. In an ordered topic, a freed slot passes to the key's next message immediately, unless the
+    /// key is paused.
     ///
     /// The same transaction publishes the follow-ups of delivered messages in order, and deletes their checkpoints. A
     /// permanent error of the follow-ups is `Refused`.
-    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError>;
+    ///
+    /// It also claims the `successors`. If the database rejects one of them, the settle is `Refused` and must be repeated
+    /// without.
+    async fn settle(
+        &self,
+        settlements: &[Settlement],
+        notes: &Notes,
+        successors: Option<&Successors>,
+    ) -> Result<Settled, StoreError>;
+
+    /// Undoes the claim of a settle whose response was lost, unless its lease has expired. Returns the number of messages.
+    async fn release_successors(&self, successors: &Successors) -> Result<u64, StoreError>;
 
     /// Makes messages due again after their delay, without counting the attempt or resetting lease expiries. Returns
     /// the statuses in the order of `released`, which must not repeat a message and may only contain `Released`.

@@ -45,6 +45,7 @@ mod shared_limits;
 mod sqlite;
 mod stable_ids;
 mod statement;
+mod successors;
 mod table;
 mod text;
 mod tls;

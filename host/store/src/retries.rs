@@ -87,8 +87,16 @@ fn since(earlier_ms: i64, later_ms: i64) -> Duration {
     Duration::from_millis(later_ms.saturating_sub(earlier_ms).max(0) as u64)
 }
 
+/// The times of a claimed message, on the database's clock.
+pub(crate) struct Times {
+    pub(crate) created_at_ms: i64,
+    pub(crate) expires_at_ms: Option<i64>,
+    pub(crate) now_ms: i64,
+}
+
 /// Reads a claimed message's columns. `last_entry` is JSON.
-pub(crate) fn past(is_first: bool, last_entry: Option<&str>, expires_at_ms: Option<i64>, now_ms: i64) -> Previous {
+pub(crate) fn past(is_first: bool, last_entry: Option<&str>, times: Times) -> Previous {
+    let Times { created_at_ms, expires_at_ms, now_ms } = times;
     let entry = StoredEntry::parse(last_entry);
     let carryover = entry.as_ref().map(|entry| entry.carryover).unwrap_or_default();
     let last = entry.map(|entry| Box::new(entry.at(now_ms)));
@@ -97,7 +105,7 @@ pub(crate) fn past(is_first: bool, last_entry: Option<&str>, expires_at_ms: Opti
         last,
         expires_in: expires_at_ms.map(|at_ms| since(now_ms, at_ms)),
     };
-    Previous { past, carryover }
+    Previous { past, carryover, age: since(created_at_ms, now_ms) }
 }
 
 from_row! {

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use crate::claiming::Taken;
 use crate::from_row::from_row;
-use crate::retries::past;
+use crate::retries::{Times, past};
 use crate::text::Text;
 use crate::{KeySummary, MessageDetail, MessageSummary, SpacedTopic, StoreError, TopicStats};
 
@@ -83,9 +83,14 @@ from_row! {
 }
 
 impl ClaimRow {
+    pub(crate) fn is_first_attempt(&self) -> bool {
+        self.is_first && !self.lapsed
+    }
+
     pub(crate) fn read(self) -> Result<Taken, StoreError> {
         let row = self;
-        let past = past(row.is_first && !row.lapsed, plain(row.last_entry).as_deref(), row.expires_at_ms, row.now_ms);
+        let times = Times { created_at_ms: row.created_at_ms, expires_at_ms: row.expires_at_ms, now_ms: row.now_ms };
+        let past = past(row.is_first_attempt(), plain(row.last_entry).as_deref(), times);
         let claim = Claim {
             message: Message {
                 id: MessageId(row.id.0.uuid()?),
@@ -130,6 +135,12 @@ from_row! {
         lease_id: Id,
         /// Whether the message has a key; only held.sql returns it.
         keyed: bool = false,
+    }
+}
+
+impl<Id> HeldRow<Id> {
+    pub(crate) fn new(id: Id, lease_id: Id) -> Self {
+        HeldRow { id, lease_id, keyed: false }
     }
 }
 

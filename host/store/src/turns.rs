@@ -142,8 +142,8 @@ impl ArrangeMode {
             return None;
         }
         let arranged = key.arrange_with(self == ArrangeMode::Idle, retries, pick);
-        // Keep the row after a settle, since the key's next message usually arrives soon.
-        let is_over = arranged.is_over && !has_ended;
+        // A limited key keeps its row, since its next message usually arrives soon.
+        let is_over = arranged.is_over && (!has_ended || matches!(key.order, Order::ByKey { .. }));
         let is_changed =
             is_over || arranged.head != key.head || arranged.turns != key.turns || !arranged.held.is_empty();
         is_changed.then_some(Arranged { is_over, ..arranged })
@@ -210,17 +210,15 @@ pub(crate) fn per_key_max(lanes: &[Lane]) -> i64 {
     lanes.iter().map(per_key).max().unwrap_or(1).max(1)
 }
 
-/// Returns whether any of these settlements frees a slot.
-pub(crate) fn end_turns(settlements: &[Settlement]) -> bool {
-    settlements.iter().any(|one| one.order != Order::None && one.has_key && one.order.frees_key(&one.transition))
+pub(crate) fn frees_slot(settlement: &Settlement) -> bool {
+    settlement.order != Order::None && settlement.has_key && settlement.order.frees_key(&settlement.transition)
 }
 
 /// Returns the ordered topics in which these settlements free a slot, as lanes. The settle passes those slots on
 /// itself, while the slots of limited keys wait for the next claim.
 pub(crate) fn ended(settlements: &[Settlement]) -> Vec<Lane> {
     let mut lanes: Vec<Lane> = Vec::new();
-    let is_ordered = |one: &Settlement| matches!(one.order, Order::ByKey { .. });
-    let ends = |one: &&Settlement| is_ordered(one) && one.has_key && one.order.frees_key(&one.transition);
+    let ends = |one: &&Settlement| matches!(one.order, Order::ByKey { .. }) && frees_slot(one);
     for settlement in settlements.iter().filter(ends) {
         match lanes.iter_mut().find(|lane| lane.topic == settlement.topic) {
             Some(lane) => lane.slots += 1,

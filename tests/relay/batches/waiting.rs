@@ -53,3 +53,16 @@ fn a_batch_does_not_wait_if_another_message_of_its_size_would_not_fit() {
 
     assert_eq!(sizes(&receiver), [3; 100]);
 }
+
+#[test]
+fn the_backlog_of_an_ordered_key_waits_only_once() {
+    let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    install(&stage, &receiver, "ordered = true\nbatch = { count = 100, wait = \"3s\" }");
+    // Waiting for each batch would take five minutes.
+    stage.publish_lines_of_key("rows", "busy", &vec!["{}".to_owned(); 100]);
+    let _relay = stage.relay();
+
+    stage.wait_until_delivered(100);
+
+    assert_eq!(sizes(&receiver), [1; 100]);
+}

@@ -1,5 +1,7 @@
 //! What one attempt leaves for the next, in the last entry of the message's history.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::Past;
@@ -9,6 +11,8 @@ use super::Past;
 pub struct Previous {
     pub past: Past,
     pub carryover: Carryover,
+    /// How long ago the message was published.
+    pub age: Duration,
 }
 
 /// The stored facts that older relays ignore.
@@ -34,7 +38,7 @@ impl Carryover {
 
 impl From<Past> for Previous {
     fn from(past: Past) -> Previous {
-        Previous { past, carryover: Carryover::default() }
+        Previous { past, ..Previous::default() }
     }
 }
 

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::CallControl;
 use outboxd_core::failure::{Previous, retry_slots};
-use outboxd_core::{BatchLimits, Blame, Claim, Outcome, Reason};
+use outboxd_core::{BatchLimits, Blame, Claim, Order, Outcome, Reason};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::batch_delivery::{Member, deliver};
@@ -24,6 +24,9 @@ const SHARED_LIMIT_WAIT_MAX: Duration = Duration::from_millis(20);
 
 /// The relay claims for full batches. Smaller ones could keep its slots, and their leases, for hours.
 const SHRUNKEN_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// The messages of one claim join a batch within this time of each other.
+const JOINS_WITHIN: Duration = Duration::from_millis(2);
 
 /// What the messages of a batch have in common. Retries stay apart, since they may be what makes a call fail or hang.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -53,6 +56,22 @@ struct Batch {
     members: Mutex<(Vec<Member>, usize)>,
     /// Ends the wait for more messages.
     ready: Notify,
+    /// When the first of its ordered messages is `wait` old. Their keys' next messages can't join, and wait for this batch.
+    ordered_due_at: watch::Sender<Option<tokio::time::Instant>>,
+}
+
+impl Batch {
+    /// Waits until an ordered message is due and no more messages are joining.
+    async fn ordered_is_due(&self) {
+        let mut joins = self.ordered_due_at.subscribe();
+        loop {
+            let due_at = *joins.borrow_and_update();
+            let quiet_for = due_at.map_or(Duration::MAX, |at| (at - tokio::time::Instant::now()).max(JOINS_WITHIN));
+            if tokio::time::timeout(quiet_for, joins.changed()).await.is_err() {
+                return;
+            }
+        }
+    }
 }
 
 impl Collector {
@@ -85,17 +104,15 @@ impl Collector {
             previous.carryover.batch_max,
         );
         let kind = Kind { outbox: control.outbox.clone(), is_retry: previous.past.is_retry, count_max };
-        self.join(
-            kind,
-            Member { claim: claim.clone(), past: previous.past.clone(), control, respond, last_retry: None },
-        );
+        let member = Member { claim: claim.clone(), past: previous.past.clone(), control, respond, last_retry: None };
+        self.join(kind, member, previous.age);
         response.await.unwrap_or_else(|_| {
             let error = "outboxd itself failed during a batch, please report it".into();
             Called::without_call(Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host })
         })
     }
 
-    fn join(self: &Arc<Self>, kind: Kind, member: Member) {
+    fn join(self: &Arc<Self>, kind: Kind, member: Member, age: Duration) {
         let size = member.claim.message.bytes();
         let mut open = self.open.lock();
         let close = |open: &mut HashMap<Kind, Arc<Batch>>| {
@@ -116,6 +133,10 @@ impl Collector {
         if member.control.batch_wait.is_none() {
             batch.ready.notify_one();
         }
+        if matches!(member.claim.order, Order::ByKey { .. }) && member.claim.message.key.is_some() {
+            let due_at = tokio::time::Instant::now() + self.limits.wait.saturating_sub(age);
+            batch.ordered_due_at.send_modify(|first| *first = Some(first.map_or(due_at, |first| first.min(due_at))));
+        }
         let is_full = {
             let (members, bytes) = &mut *batch.members.lock();
             members.push(member);
@@ -133,7 +154,12 @@ impl Collector {
     async fn run(self: Arc<Self>, kind: Kind, batch: Arc<Batch>, wait: Option<(Duration, CancellationToken)>) {
         let opened = Instant::now();
         if let Some((wait, until)) = wait {
-            until.run_until_cancelled(tokio::time::timeout(wait, batch.ready.notified())).await;
+            tokio::select! {
+                () = until.cancelled() => {}
+                () = tokio::time::sleep(wait) => {}
+                () = batch.ready.notified() => {}
+                () = batch.ordered_is_due() => {}
+            }
         }
         let patience = if kind.count_max < self.limits.count { SHRUNKEN_WAIT_MAX } else { Duration::MAX };
         let retry_call =

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! The accounts are the relay's, a [`plugin`]'s, each of its [`outboxes`]', a paced destination's ([`held_back`]) and a
-//! [`shared`] limit's. A plugin's health and automatic concurrency only set their limits.
+//! [`shared`] limit's. A plugin's health and automatic concurrency only set their limits. A settle can claim
+//! too, if [`successors`] admits that.
 
 mod accounts;
 mod batches;
@@ -19,6 +20,7 @@ mod prefetch;
 mod reserve;
 mod shared;
 mod status;
+mod successors;
 #[cfg(test)]
 mod tests;
 

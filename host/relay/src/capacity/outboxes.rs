@@ -29,6 +29,8 @@ pub struct OutboxAccount {
     pub reserved: usize,
     /// The number of messages that its latest claim returned.
     pub last_claim: usize,
+    /// When a claim last found fewer messages than there was room for, unless due messages were refused since.
+    pub drained_at: Option<Instant>,
 }
 
 struct Queue<M> {

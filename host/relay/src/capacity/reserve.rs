@@ -188,6 +188,7 @@ impl<M> Capacity<M> {
             }
             if room.all() == 0 {
                 plugin.refused = Some((now, account));
+                plugin.outboxes.change(outbox, |account| account.drained_at = None);
                 continue;
             }
             free.idle = free.idle.saturating_sub(plugin.calls_for(messages + room.idle) - plugin.calls_for(messages));

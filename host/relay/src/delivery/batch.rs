@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use outboxd_core::{Held, LeaseStatus, Settlement};
+use outboxd_core::{Held, Settlement};
 use outboxd_store::StoreError;
-use outboxd_store::delivery::{DeliveryStore, Note, Notes};
+use outboxd_store::delivery::{DeliveryStore, Note, Notes, Settled, Successors};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tracing::warn;
@@ -80,10 +80,14 @@ impl Batch {
         self.settlements.iter().map(|settlement| Held { id: settlement.id, lease_id: settlement.lease_id })
     }
 
-    pub async fn write(&self, store: &dyn DeliveryStore) -> Result<Vec<LeaseStatus>, StoreError> {
+    pub async fn write(
+        &self,
+        store: &dyn DeliveryStore,
+        successors: Option<&Successors>,
+    ) -> Result<Settled, StoreError> {
         match self.statement {
-            Statement::Settle => store.settle(&self.settlements, &self.notes).await,
-            Statement::Release => store.release(&self.settlements, &self.notes).await,
+            Statement::Settle => store.settle(&self.settlements, &self.notes, successors).await,
+            Statement::Release => store.release(&self.settlements, &self.notes).await.map(Settled::from),
         }
     }
 

@@ -27,9 +27,8 @@ impl Attempts {
         let claims = claims.into_iter().filter(|(claim, _)| !self.leases.adopt(claim, requested_at));
         let (mut suspects, others): (Vec<_>, Vec<_>) =
             claims.partition(|(claim, _)| claim.lapses.saturating_add(1) == self.max_lapses);
-        let mut routes = HashMap::new();
-        self.enqueue(others.into_iter().map(|claim| self.lease(claim, &mut routes, requested_at, None)).collect());
-        self.end_reservation();
+        self.enqueue_claims(others, requested_at);
+        self.slots.all.with(|capacity, now| capacity.end_claim(self.slots.id, now));
         if suspects.is_empty() {
             return;
         }
@@ -46,8 +45,14 @@ impl Attempts {
             }
         }
         if let Some(claim) = first {
-            self.enqueue(vec![self.lease(claim, &mut routes, requested_at, suspect_permit)]);
+            self.enqueue(vec![self.lease(claim, &mut HashMap::new(), requested_at, suspect_permit)]);
         }
+    }
+
+    /// Queues claimed messages that are no crash suspects.
+    pub fn enqueue_claims(self: &Arc<Self>, claims: Vec<(Claim, Previous)>, requested_at: Instant) {
+        let mut routes = HashMap::new();
+        self.enqueue(claims.into_iter().map(|claim| self.lease(claim, &mut routes, requested_at, None)).collect());
     }
 
     async fn release_later(&self, settlements: Vec<Settlement>, requested_at: Instant) {

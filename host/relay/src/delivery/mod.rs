@@ -29,6 +29,7 @@ mod results;
 pub(crate) mod settings;
 mod shared_limits;
 mod slots;
+mod successors;
 mod waker;
 mod writer;
 

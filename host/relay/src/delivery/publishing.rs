@@ -15,36 +15,41 @@ const WAITING_BYTES_MAX: usize = 8 << 20;
 const ROW_BYTES: usize = 2 << 10;
 
 /// A byte budget for follow-ups that are not written yet.
-pub struct FollowUpBuffer(Arc<Semaphore>);
-
-impl Default for FollowUpBuffer {
-    fn default() -> Self {
-        FollowUpBuffer(Arc::new(Semaphore::new(WAITING_BYTES_MAX)))
-    }
+pub struct FollowUpBuffer {
+    bytes: Arc<Semaphore>,
+    /// The least that a result is charged, so that a backlog of routing leaves half of the result buffer to deliveries.
+    result_bytes_min: usize,
 }
 
 impl FollowUpBuffer {
+    pub fn new(result_buffer: usize) -> Self {
+        FollowUpBuffer {
+            bytes: Arc::new(Semaphore::new(WAITING_BYTES_MAX)),
+            result_bytes_min: WAITING_BYTES_MAX / result_buffer.div_ceil(2).max(1),
+        }
+    }
+
     /// Returns the space that the follow-ups of `cause` take. If they exceed the whole budget, they need an empty buffer.
-    pub fn bytes(follow_ups: &[FollowUp], cause: &Message) -> u32 {
+    pub fn bytes(&self, follow_ups: &[FollowUp], cause: &Message) -> u32 {
         let bytes = follow_ups.iter().map(|follow_up| match follow_up {
             FollowUp::Copy { .. } | FollowUp::EndpointCopy(_) => ROW_BYTES + cause.payload.as_bytes().len(),
             FollowUp::New(draft) => ROW_BYTES + draft.bytes(),
         });
-        bytes.sum::<usize>().min(WAITING_BYTES_MAX) as u32
+        bytes.sum::<usize>().clamp(self.result_bytes_min, WAITING_BYTES_MAX) as u32
     }
 
     /// Waits until `bytes` fit.
     pub async fn take(&self, bytes: u32) -> OwnedSemaphorePermit {
-        self.0.clone().acquire_many_owned(bytes).await.expect("the room is never closed")
+        self.bytes.clone().acquire_many_owned(bytes).await.expect("the room is never closed")
     }
 
     pub fn try_take(&self, bytes: u32) -> Option<OwnedSemaphorePermit> {
-        self.0.clone().try_acquire_many_owned(bytes).ok()
+        self.bytes.clone().try_acquire_many_owned(bytes).ok()
     }
 
     /// Returns whether no byte is free, which is also the case while a result waits for space.
     pub fn is_full(&self) -> bool {
-        self.0.available_permits() == 0
+        self.bytes.available_permits() == 0
     }
 }
 

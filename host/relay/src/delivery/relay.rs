@@ -18,6 +18,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{Instrument as _, Span, info, warn};
 
 use super::attempt::{Attempts, DrawJitter, Leased};
+use super::batch::Batch;
 use super::claimer::Claimer;
 use super::leases::Leases;
 use super::next::{ClaimRequest, Planner, RelayState, Step, Until, Wait, Woken};
@@ -371,7 +372,6 @@ impl Relay {
     fn start(&self, until: Until) -> Work {
         let (results, batcher) = Results::new(self.store.clone(), self.settings.result_buffer);
         let (end, background) = (CancellationToken::new(), TaskTracker::new());
-        background.spawn(batcher.run(self.settings.lease, end.clone()).in_current_span());
         let stopping = CancellationToken::new();
         let slots = self.shared.slots.clone();
         let wanted = move |plugin: &str, pace| {
@@ -391,7 +391,7 @@ impl Relay {
         background.spawn(async move { leases.renew_until(until).await }.in_current_span());
         let (leases, until) = (self.leases.clone(), end.clone());
         background.spawn(async move { leases.expire_until(until).await }.in_current_span());
-        let attempts = Attempts {
+        let attempts = Arc::new(Attempts {
             outbox: self.outbox.clone(),
             span: Span::current(),
             store: self.store.clone(),
@@ -409,11 +409,16 @@ impl Relay {
             waker,
             recovery,
             max_lapses: self.settings.max_lapses,
-            follow_ups: publishing::FollowUpBuffer::default(),
+            follow_ups: publishing::FollowUpBuffer::new(self.settings.result_buffer),
             threads: tokio::runtime::Handle::current(),
             suspect_gate: self.shared.suspect_gate.clone(),
-        };
-        Work { attempts: Arc::new(attempts), end, background }
+        });
+        // The batcher runs until the attempts are dropped, so it must not keep them.
+        let of_outbox = Arc::downgrade(&attempts);
+        let lease = self.settings.lease;
+        let claim_for = move |batch: &Batch| of_outbox.upgrade()?.successor_claim(&batch.settlements, lease);
+        background.spawn(batcher.run(lease, end.clone(), claim_for).in_current_span());
+        Work { attempts, end, background }
     }
 
     /// Waits for calls during the grace period, interrupts the rest, and writes all results. The period starts at

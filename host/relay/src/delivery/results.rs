@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::batch::{Batch, PendingResult, Statement};
 use super::isolator::Isolator;
 use super::locked::LockedBacklog;
-use super::writer::Writer;
+use super::writer::{SuccessorClaim, Writer};
 
 /// The most results in one statement.
 const BATCH_MAX: usize = 500;
@@ -41,10 +41,10 @@ const LINGER: Duration = Duration::from_millis(10);
 /// The sending side, to which workers submit results.
 #[derive(Clone)]
 pub struct Results {
-    queue: mpsc::UnboundedSender<PendingResult>,
-    flush: Arc<Notify>,
-    /// The number of results that wait to be written.
-    queued: Arc<AtomicUsize>,
+    plain: Sender,
+    /// The results that insert messages are written apart. They take several times as long, need the insert privilege, and may be
+    /// rejected by the application's triggers.
+    publishing: Sender,
     /// Notified when a message or a key will be due at another time.
     pub retry: Arc<Notify>,
     permits: Arc<Semaphore>,
@@ -54,32 +54,61 @@ pub struct Results {
 
 /// The receiving side. It runs until every [`Results`] is dropped.
 pub struct Batcher {
-    queue: mpsc::UnboundedReceiver<PendingResult>,
-    /// Ends the lingering early.
-    flush: Arc<Notify>,
-    queued: Arc<AtomicUsize>,
+    plain: Queue,
+    publishing: Queue,
     retry: Arc<Notify>,
     store: Arc<dyn DeliveryStore>,
     locked: Arc<LockedBacklog>,
+}
+
+#[derive(Clone)]
+struct Sender {
+    results: mpsc::UnboundedSender<PendingResult>,
+    waiting: Arc<Waiting>,
+}
+
+/// The results that one writer writes.
+struct Queue {
+    results: mpsc::UnboundedReceiver<PendingResult>,
+    waiting: Arc<Waiting>,
+}
+
+#[derive(Default)]
+struct Waiting {
+    /// The number of results that wait to be written.
+    count: AtomicUsize,
+    /// Ends the lingering early.
+    flush: Notify,
+}
+
+fn queue() -> (Sender, Queue) {
+    let (sender, receiver) = mpsc::unbounded_channel();
+    let waiting = Arc::<Waiting>::default();
+    (Sender { results: sender, waiting: waiting.clone() }, Queue { results: receiver, waiting })
 }
 
 impl Results {
     /// `permits` is the size of the result buffer. Each call takes a slot before it starts, and keeps it until its
     /// result is written.
     pub fn new(store: Arc<dyn DeliveryStore>, permits: usize) -> (Results, Batcher) {
-        let (sender, receiver) = mpsc::unbounded_channel();
+        let (plain, plain_queue) = queue();
+        let (publishing, publishing_queue) = queue();
         let results = Results {
-            queue: sender,
-            flush: Arc::default(),
-            queued: Arc::default(),
+            plain,
+            publishing,
             retry: Arc::default(),
             permits: Arc::new(Semaphore::new(permits)),
             capacity: permits,
             locked: LockedBacklog::new(permits),
         };
-        let (flush, queued, retry) = (results.flush.clone(), results.queued.clone(), results.retry.clone());
-        let locked = results.locked.clone();
-        (results, Batcher { queue: receiver, flush, queued, retry, store, locked })
+        let batcher = Batcher {
+            plain: plain_queue,
+            publishing: publishing_queue,
+            retry: results.retry.clone(),
+            store,
+            locked: results.locked.clone(),
+        };
+        (results, batcher)
     }
 
     /// Returns how many more calls can start before the buffer is full.
@@ -109,49 +138,71 @@ impl Results {
     }
 
     pub fn submit(&self, ready: PendingResult) {
+        let Sender { results, waiting } = if ready.publishes() { &self.publishing } else { &self.plain };
         let flush_at = ready.flush_at;
-        let queued = self.queued.fetch_add(1, Relaxed) + 1;
+        let queued = waiting.count.fetch_add(1, Relaxed) + 1;
         // The batcher outlives this side. If it panicked, the leases expire and the messages are redelivered.
-        let _ = self.queue.send(ready);
+        let _ = results.send(ready);
         // Notify once at the threshold to avoid needless wakeups. A full buffer also flushes, since it blocks all
         // calls.
         if queued == flush_at || flush_at == FLUSH_IMMEDIATELY || self.buffer_free() == 0 {
-            self.flush.notify_one();
+            waiting.flush.notify_one();
         }
     }
 }
 
 impl Batcher {
-    /// The leases of results that wait for a lock are renewed to `lease`, until `end` is cancelled.
-    pub async fn run(self, lease: Duration, end: CancellationToken) {
+    /// The leases of results that wait for a lock are renewed to `lease`, until `end` is cancelled. `claim_for` decides
+    /// whether a batch also claims successors.
+    pub async fn run(
+        self,
+        lease: Duration,
+        end: CancellationToken,
+        claim_for: impl Fn(&Batch) -> Option<SuccessorClaim>,
+    ) {
         let writer = |doing| Writer::new(doing, self.store.clone(), self.retry.clone());
         let isolator = Isolator::new(writer("settling locked rows"), self.locked.clone(), lease, end);
-        let (writer, (deferred, locked)) = (writer("settling"), mpsc::unbounded_channel());
-        tokio::join!(self.write_all(writer, deferred), isolator.run(locked));
+        let (deferred, locked) = mpsc::unbounded_channel();
+        tokio::join!(
+            self.plain.write_all(writer("settling"), deferred.clone(), &claim_for),
+            self.publishing.write_all(writer("settling"), deferred, &claim_for),
+            isolator.run(locked)
+        );
     }
+}
 
-    async fn write_all(mut self, mut writer: Writer, deferred: mpsc::UnboundedSender<Batch>) {
+impl Queue {
+    async fn write_all(
+        mut self,
+        mut writer: Writer,
+        deferred: mpsc::UnboundedSender<Batch>,
+        claim_for: impl Fn(&Batch) -> Option<SuccessorClaim>,
+    ) {
         let mut ready = Vec::new();
-        while let Some(first) = self.queue.recv().await {
+        while let Some(first) = self.results.recv().await {
             ready.push(first);
             // Clear a stale flush signal: the result that raised it is already in the queue.
             tokio::select! {
                 biased;
-                () = self.flush.notified() => {}
+                () = self.waiting.flush.notified() => {}
                 () = std::future::ready(()) => {}
             }
             self.take(&mut ready);
             if should_linger(&ready) {
                 tokio::select! {
                     () = sleep(LINGER) => {}
-                    () = self.flush.notified() => {}
+                    () = self.waiting.flush.notified() => {}
                 }
                 self.take(&mut ready);
             }
-            self.queued.fetch_sub(ready.len(), Relaxed);
+            self.waiting.count.fetch_sub(ready.len(), Relaxed);
             while !ready.is_empty() {
                 for batch in take_batches(&mut ready) {
-                    if let Some(locked) = writer.write(batch).await {
+                    let locked = match claim_for(&batch) {
+                        Some(claim) => writer.write_and_claim(batch, claim).await,
+                        None => writer.write(batch).await,
+                    };
+                    if let Some(locked) = locked {
                         // The receiver outlives this loop.
                         let _ = deferred.send(locked);
                     }
@@ -163,7 +214,7 @@ impl Batcher {
     /// Moves the queued results into `ready` without waiting.
     fn take(&mut self, ready: &mut Vec<PendingResult>) {
         while ready.len() < BATCH_MAX
-            && let Ok(more) = self.queue.try_recv()
+            && let Ok(more) = self.results.try_recv()
         {
             ready.push(more);
         }
@@ -177,24 +228,21 @@ fn should_linger(ready: &[PendingResult]) -> bool {
 
 /// Sorts the results into one batch per statement, and leaves repeated results of the same message in `ready`. A relay that
 /// stalled past its lease may have claimed a message twice, and a statement can settle each message only once.
-fn take_batches(ready: &mut Vec<PendingResult>) -> [Batch; 4] {
+fn take_batches(ready: &mut Vec<PendingResult>) -> [Batch; 3] {
     let mut seen = HashSet::with_capacity(ready.len());
-    let [mut plain, mut publishing, mut released, mut held_back] =
-        [Statement::Settle, Statement::Settle, Statement::Release, Statement::Release]
-            .map(|statement| Batch::new(statement, false));
-    plain.settlements.reserve(ready.len());
+    let [mut settled, mut released, mut held_back] =
+        [Statement::Settle, Statement::Release, Statement::Release].map(|statement| Batch::new(statement, false));
+    settled.settlements.reserve(ready.len());
     for result in ready.extract_if(.., |result| seen.insert(result.settlement.id)) {
         let batch = match result.settlement.transition {
             // Only the statement that changes no key keeps one history entry for repeated holds.
             _ if result.note.as_ref().is_some_and(|note| note.carryover.held_back) => &mut held_back,
             Transition::Released { .. } => &mut released,
-            // Follow-ups go in a separate batch, because they need the insert privilege and may be rejected.
-            _ if result.publishes() => &mut publishing,
-            _ => &mut plain,
+            _ => &mut settled,
         };
         batch.push(result.settlement, result.note, result.holds);
     }
-    [plain, publishing, released, held_back]
+    [settled, released, held_back]
 }
 
 #[cfg(test)]
@@ -222,7 +270,7 @@ mod tests {
             let (results, batcher) = results(1000);
             submit(&results, count, flush_at).await;
             let begun = Instant::now();
-            tokio::spawn(batcher.run(LEASE, CancellationToken::new()));
+            tokio::spawn(batcher.run(LEASE, CancellationToken::new(), |_| None));
 
             results.wait_until_written().await;
 
@@ -235,7 +283,7 @@ mod tests {
         let (results, batcher) = results(permits);
         submit(&results, BUSY, FLUSH_AT).await;
         let begun = Instant::now();
-        tokio::spawn(batcher.run(LEASE, CancellationToken::new()));
+        tokio::spawn(batcher.run(LEASE, CancellationToken::new(), |_| None));
         tokio::task::yield_now().await;
         assert!(!results.all_is_written());
 
@@ -260,7 +308,7 @@ mod tests {
         let permits = results.permits.clone();
 
         drop(results);
-        batcher.run(LEASE, CancellationToken::new()).await;
+        batcher.run(LEASE, CancellationToken::new(), |_| None).await;
 
         assert_eq!(permits.available_permits(), 100);
     }

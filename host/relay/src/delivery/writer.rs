@@ -6,14 +6,24 @@
 use std::sync::Arc;
 
 use outboxd_base::outage::Outage;
-use outboxd_core::{LeaseStatus, Settlement, Transition};
+use outboxd_core::failure::Previous;
+use outboxd_core::{Claim, LeaseStatus, Settlement, Transition};
 use outboxd_store::StoreError;
-use outboxd_store::delivery::DeliveryStore;
+use outboxd_store::delivery::{DeliveryStore, Settled, Successors};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::batch::Batch;
+
+type Claims = Vec<(Claim, Previous)>;
+
+/// The claim that goes with a batch of results.
+pub struct SuccessorClaim {
+    pub successors: Successors,
+    /// Starts the messages that were claimed.
+    pub start: Box<dyn FnOnce(Claims) + Send>,
+}
 
 /// Runs one statement at a time.
 pub struct Writer {
@@ -45,14 +55,42 @@ impl Writer {
         None
     }
 
+    /// Like [`Writer::write`], but its first try also claims successors.
+    pub async fn write_and_claim(&mut self, mut batch: Batch, claim: SuccessorClaim) -> Option<Batch> {
+        let SuccessorClaim { successors, start } = claim;
+        let error = match self.try_claiming(&batch, Some(&successors)).await {
+            Ok(claims) => {
+                start(claims);
+                return None;
+            }
+            Err(error) => error,
+        };
+        start(Vec::new());
+        if matches!(error, StoreError::Locked(_) | StoreError::Refused(_)) {
+            return Some(batch);
+        }
+        sleep(self.outage.note(&error)).await;
+        batch.may_be_written = true;
+        let unwritten = self.write(batch.without_expired(Instant::now())).await;
+        // The first try may have claimed messages, whose keys would wait until those leases expire.
+        if let Err(error) = self.store.release_successors(&successors).await {
+            self.outage.note(&error);
+        }
+        unwritten
+    }
+
     pub async fn try_once(&mut self, batch: &Batch) -> Result<(), StoreError> {
-        let statuses = batch.write(&*self.store).await?;
+        self.try_claiming(batch, None).await.map(drop)
+    }
+
+    async fn try_claiming(&mut self, batch: &Batch, successors: Option<&Successors>) -> Result<Claims, StoreError> {
+        let Settled { statuses, successors } = batch.write(&*self.store, successors).await?;
         self.outage.over();
         count_lost(&batch.settlements, &statuses, batch.may_be_written);
         if batch.notes.values().any(|note| !note.events.is_empty()) || batch.settlements.iter().any(schedules_work) {
             self.retry.notify_one();
         }
-        Ok(())
+        Ok(successors)
     }
 }
 

@@ -6,9 +6,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use metrics::{Histogram, Label, counter, histogram};
-use outboxd_core::failure::Position;
-use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, Reason, RestCause, Settlement, Transition, one_line};
-use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
+use outboxd_core::failure::{Position, Previous};
+use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, Reason, RestCause, Settlement, Transition, one_line};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
 use outboxd_store::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 
 use super::fleet::FleetMetrics;
@@ -46,9 +46,9 @@ impl Metered {
         outbox.chain([Label::new("topic", topic.clone())]).chain(more).collect()
     }
 
-    fn note_claims(&self, claimed: &Claimed) {
+    fn note_claims(&self, claims: &[(Claim, Previous)]) {
         let mut counts: HashMap<&str, u64> = HashMap::new();
-        for (claim, _) in &claimed.claims {
+        for (claim, _) in claims {
             *counts.entry(&claim.message.topic).or_default() += 1;
             if claim.lapsed {
                 counter!("outboxd_leases_lapsed_total").increment(1);
@@ -61,13 +61,14 @@ impl Metered {
 
     fn note(&self, settlements: &[Settlement], notes: &Notes, statuses: &[LeaseStatus]) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let mut topics: HashMap<&Arc<str>, Settled> = HashMap::new();
+        let mut topics: HashMap<&Arc<str>, TopicResults> = HashMap::new();
         for (settlement, status) in settlements.iter().zip(statuses) {
             if *status == LeaseStatus::Lost {
                 continue;
             }
-            let settled =
-                topics.entry(&settlement.topic).or_insert_with(|| Settled::of(self.topics.label(&settlement.topic)));
+            let settled = topics
+                .entry(&settlement.topic)
+                .or_insert_with(|| TopicResults::of(self.topics.label(&settlement.topic)));
             *settled.results.entry(settlement.transition.result()).or_default() += 1;
             if settlement.transition == Transition::Delivered {
                 let new = || histogram!("outboxd_delivery_seconds", self.labels(&settled.label, None));
@@ -127,7 +128,7 @@ impl Metered {
 }
 
 /// Results of one topic in a statement. They are added up first, since finding a metric costs more than counting.
-struct Settled {
+struct TopicResults {
     label: Arc<str>,
     results: HashMap<&'static str, u64>,
     /// The delivered messages that were only routed.
@@ -135,9 +136,9 @@ struct Settled {
     times: Option<Histogram>,
 }
 
-impl Settled {
-    fn of(label: Arc<str>) -> Settled {
-        Settled { label, results: HashMap::new(), routed: 0, times: None }
+impl TopicResults {
+    fn of(label: Arc<str>) -> TopicResults {
+        TopicResults { label, results: HashMap::new(), routed: 0, times: None }
     }
 }
 
@@ -193,12 +194,24 @@ impl DeliveryStore for Metered {
 
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
         let claimed = self.inner.claim(lanes, terms).await;
-        self.recent.writes.note(Statement::Claim, claimed).inspect(|claimed| self.note_claims(claimed))
+        self.recent.writes.note(Statement::Claim, claimed).inspect(|claimed| self.note_claims(&claimed.claims))
     }
 
-    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        let statuses = self.inner.settle(settlements, notes).await;
-        self.recent.writes.note(Statement::Settle, statuses).inspect(|statuses| self.note(settlements, notes, statuses))
+    async fn settle(
+        &self,
+        settlements: &[Settlement],
+        notes: &Notes,
+        successors: Option<&Successors>,
+    ) -> Result<Settled, StoreError> {
+        let settled = self.inner.settle(settlements, notes, successors).await;
+        self.recent.writes.note(Statement::Settle, settled).inspect(|settled| {
+            self.note(settlements, notes, &settled.statuses);
+            self.note_claims(&settled.successors);
+        })
+    }
+
+    async fn release_successors(&self, successors: &Successors) -> Result<u64, StoreError> {
+        self.inner.release_successors(successors).await
     }
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {

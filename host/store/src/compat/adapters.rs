@@ -8,7 +8,7 @@ use outboxd_core::failure::{Carryover, Past, Pick, Position, Previous, Sleeper};
 use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, MessageId, Settlement};
 
 use super::{Claimed, Note, Notes, OutboxRetries, OutboxStore};
-use crate::delivery::{self, DeliveryStore, Waiting, WaitingPage};
+use crate::delivery::{self, DeliveryStore, Settled, Successors, Waiting, WaitingPage};
 use crate::{ClaimTerms, Due, OutboxEndpoints, SleeperPage, StoreError, Wake};
 
 /// Returns the relay's interface to a store that has the released one.
@@ -84,7 +84,7 @@ impl<S: DeliveryStore> OutboxRetries for S {
     }
 
     async fn settle_with(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        DeliveryStore::settle(self, settlements, &from_released(notes)).await
+        Ok(DeliveryStore::settle(self, settlements, &from_released(notes), None).await?.statuses)
     }
 
     async fn release_with(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -139,7 +139,8 @@ impl DeliveryStore for Foreign {
             }
         };
         // Such a store can't count throttled repeats, so its messages get none.
-        let previous = |past| Previous { past, carryover: Carryover { throttled: u8::MAX, ..Carryover::default() } };
+        let carryover = Carryover { throttled: u8::MAX, ..Carryover::default() };
+        let previous = |past| Previous { past, carryover, ..Previous::default() };
         Ok(delivery::Claimed { claims: claims.into_iter().zip(pasts.into_iter().map(previous)).collect(), more })
     }
 
@@ -147,11 +148,18 @@ impl DeliveryStore for Foreign {
         &self,
         settlements: &[Settlement],
         notes: &delivery::Notes,
-    ) -> Result<Vec<LeaseStatus>, StoreError> {
-        match self.0.retries() {
+        _: Option<&Successors>,
+    ) -> Result<Settled, StoreError> {
+        let statuses = match self.0.retries() {
             Some(store) => store.settle_with(settlements, &to_released(notes)).await,
             None => self.0.settle(settlements).await,
-        }
+        };
+        statuses.map(Settled::from)
+    }
+
+    /// Such a store claims none.
+    async fn release_successors(&self, _: &Successors) -> Result<u64, StoreError> {
+        Ok(0)
     }
 
     async fn release(&self, released: &[Settlement], notes: &delivery::Notes) -> Result<Vec<LeaseStatus>, StoreError> {

@@ -7,21 +7,22 @@ use async_trait::async_trait;
 use outboxd_core::due_bounds::Starts;
 use outboxd_core::failure::{Pick, Position};
 use outboxd_core::{
-    Attempt, Checkpoint, Claim, HISTORY_ENTRIES_MAX, Held, LAPSED_ERROR, Lane, LeaseStatus, Message, MessageId, Order,
-    Payload, Reason, Settlement, State,
+    Attempt, Checkpoint, Claim, HISTORY_ENTRIES_MAX, Held, LAPSED_ERROR, Lane, LeaseId, LeaseStatus, Message,
+    MessageId, Order, Payload, Reason, Settlement, State,
 };
 
-use super::{MemoryStore, Row, is_live};
+use super::keys::KeyName;
+use super::{MemoryStore, Row, Table, is_live};
 use crate::change::Change;
 use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
-use crate::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
+use crate::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
 use crate::effects::Effects;
 use crate::key_updates::KeyUpdate;
 use crate::lookahead::Edge;
-use crate::retries::{SleeperRow, past};
+use crate::retries::{SleeperRow, Times, past};
 use crate::row::milliseconds;
 use crate::text::Text;
-use crate::turns::{ArrangeMode, end_turns, ended};
+use crate::turns::{ArrangeMode, ended};
 use crate::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 
 #[async_trait]
@@ -108,20 +109,43 @@ impl DeliveryStore for MemoryStore {
         claim(self, lanes, terms).await
     }
 
-    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release_successors(&self, successors: &Successors) -> Result<u64, StoreError> {
+        let mut table = self.table();
+        let now = table.now();
+        let mut released = 0;
+        for (id, row) in &mut table.rows {
+            if row.lease_id == Some(lease_of_successor(successors, *id)) && row.available_at > now {
+                row.state = State::Pending;
+                row.attempts = row.attempts.saturating_sub(1);
+                row.available_at = now;
+                row.lease_id = None;
+                released += 1;
+            }
+        }
+        self.signal.raise();
+        Ok(released)
+    }
+
+    async fn settle(
+        &self,
+        settlements: &[Settlement],
+        notes: &Notes,
+        successors: Option<&Successors>,
+    ) -> Result<Settled, StoreError> {
         let changes = Change::settles(settlements, self.on_delivered, notes)?;
         let effects = Effects::of(settlements, notes);
         let publishes = effects.publishes();
-        let statuses = self.apply(settlements, changes, effects, |row| row.lapses = 0);
-        if end_turns(settlements) || publishes {
+        let settled = self.apply(settlements, changes, effects, successors, |row| row.lapses = 0);
+        if settled.leaves_free_slots(settlements) || publishes {
             self.signal.raise();
         }
-        Ok(statuses)
+        Ok(settled)
     }
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         let changes = Change::releases(released, notes)?;
-        Ok(self.apply(released, changes, Effects::default(), |row| row.attempts = row.attempts.saturating_sub(1)))
+        let refund = |row: &mut Row| row.attempts = row.attempts.saturating_sub(1);
+        Ok(self.apply(released, changes, Effects::default(), None, refund).statuses)
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
@@ -166,36 +190,14 @@ impl Claims for MemoryStore {
     async fn take(&self, lanes: &[Lane], terms: ClaimTerms, _: &Starts) -> Result<Vec<Taken>, StoreError> {
         let mut table = self.table();
         let now = table.now();
-        let (ClaimTerms { lease, lapses_max, .. }, mut claims) = (terms, Vec::new());
+        let mut claims = Vec::new();
         for lane in lanes {
-            let mut due: Vec<(i64, MessageId)> = table
-                .rows
-                .iter()
-                .filter(|(_, row)| *row.topic == *lane.topic && table.due(row, now))
-                .filter(|(_, row)| !terms.only_first() || row.is_first_attempt())
-                .filter(|(id, row)| !table.is_cancelled(**id, row))
-                .filter(|(id, _)| table.may_start(**id, lane.order, now))
-                .filter(|(_, row)| row.lapses.saturating_add(u32::from(row.state == State::Processing)) <= lapses_max)
-                .map(|(id, row)| (row.available_at, *id))
-                .collect();
+            let claimable = table.rows.iter().filter(|(id, row)| table.may_claim(**id, row, lane, terms, now));
+            let mut due = Vec::from_iter(claimable.map(|(id, row)| (row.available_at, *id)));
             due.sort_unstable();
             for (_, id) in due.into_iter().take(lane.slots as usize) {
                 let lease_id = table.next_lease();
-                let key_failures = if lane.order == Order::None { 0 } else { table.key_failures(id) };
-                let Some(row) = table.rows.get_mut(&id) else { continue };
-                row.attempts = row.attempts.saturating_add(1);
-                let lapsed = row.state == State::Processing;
-                if lapsed {
-                    row.lapses = row.lapses.saturating_add(1);
-                    row.reason = Some(Reason::Lapsed.as_str().into());
-                    row.last_error = Some(LAPSED_ERROR.into());
-                }
-                row.state = State::Processing;
-                row.available_at = now + milliseconds(lease);
-                row.lease_id = Some(lease_id);
-                let claim = claimed(id, row, now, self.payload_max);
-                let past = past(row.is_first_attempt(), row.last_entry().as_deref(), row.expires_at, now);
-                claims.push((Claim { lapsed, order: lane.order, key_failures, ..claim }, past));
+                claims.extend(self.lease(&mut table, Held { id, lease_id }, lane, terms.lease));
             }
         }
         claims.sort_by_key(|(claim, _)| claim.message.id);
@@ -216,15 +218,66 @@ impl Claims for MemoryStore {
     }
 }
 
+impl Table {
+    fn may_claim(&self, id: MessageId, row: &Row, lane: &Lane, terms: ClaimTerms, now: i64) -> bool {
+        *row.topic == *lane.topic
+            && self.due(row, now)
+            && (!terms.only_first() || row.is_first_attempt())
+            && !self.is_cancelled(id, row)
+            && self.may_start(id, lane.order, now)
+            && row.lapses.saturating_add(u32::from(row.state == State::Processing)) <= terms.lapses_max
+    }
+}
+
+/// Gives each message a lease ID of its own, as this store's claims do.
+fn lease_of_successor(successors: &Successors, id: MessageId) -> LeaseId {
+    LeaseId(uuid::Uuid::from_u128(successors.lease_id.0.as_u128() ^ id.0.as_u128()))
+}
+
 impl MemoryStore {
+    fn lease(&self, table: &mut Table, Held { id, lease_id }: Held, lane: &Lane, lease: Duration) -> Option<Taken> {
+        let now = table.now();
+        let key_failures = if lane.order == Order::None { 0 } else { table.key_failures(id) };
+        let row = table.rows.get_mut(&id)?;
+        row.attempts = row.attempts.saturating_add(1);
+        let lapsed = row.state == State::Processing;
+        if lapsed {
+            row.lapses = row.lapses.saturating_add(1);
+            row.reason = Some(Reason::Lapsed.as_str().into());
+            row.last_error = Some(LAPSED_ERROR.into());
+        }
+        row.state = State::Processing;
+        row.available_at = now + milliseconds(lease);
+        row.lease_id = Some(lease_id);
+        let claim = claimed(id, row, now, self.payload_max);
+        let times = Times { created_at_ms: row.created_at, expires_at_ms: row.expires_at, now_ms: now };
+        let past = past(row.is_first_attempt(), row.last_entry().as_deref(), times);
+        Some((Claim { lapsed, order: lane.order, key_failures, ..claim }, past))
+    }
+
+    /// Claims the heads of those keys that are successors.
+    fn claim_successors(&self, table: &mut Table, keys: &[KeyName], successors: &Successors) -> Vec<Taken> {
+        let terms = ClaimTerms { lease: successors.lease, lapses_max: 0, pick: Pick::FirstAttempts };
+        let claim_head = |name: &KeyName| {
+            let lane = successors.lane(&name.0)?;
+            let id = table.keys.get(name)?.head?;
+            table.may_claim(id, table.rows.get(&id)?, lane, terms, table.now()).then_some(())?;
+            self.lease(table, Held { id, lease_id: lease_of_successor(successors, id) }, lane, terms.lease)
+        };
+        let mut claims = Vec::from_iter(keys.iter().filter_map(claim_head));
+        claims.sort_by_key(|(claim, _)| claim.message.id);
+        claims
+    }
+
     /// Writes each change whose lease is still held, and returns the statuses in the order of `asked`.
     fn apply(
         &self,
         asked: &[Settlement],
         changes: Vec<Change>,
         effects: Effects,
+        successors: Option<&Successors>,
         also: impl Fn(&mut Row),
-    ) -> Vec<LeaseStatus> {
+    ) -> Settled {
         let mut table = self.table();
         let now = table.now();
         table.write_effects(effects);
@@ -267,10 +320,12 @@ impl MemoryStore {
             also(row);
         }
         table.pass_turns(&ended(asked), &keys);
-        asked
-            .iter()
-            .map(|one| if held.contains(&(one.id, one.lease_id)) { LeaseStatus::Held } else { LeaseStatus::Lost })
-            .collect()
+        let status = |one: &Settlement| match held.contains(&(one.id, one.lease_id)) {
+            true => LeaseStatus::Held,
+            false => LeaseStatus::Lost,
+        };
+        let successors = successors.map(|successors| self.claim_successors(&mut table, &keys, successors));
+        Settled { statuses: asked.iter().map(status).collect(), successors: successors.unwrap_or_default() }
     }
 }
 
@@ -284,7 +339,7 @@ fn claimed(id: MessageId, row: &Row, now: i64, payload_max: u64) -> Claim {
             headers: row.headers.iter().map(|(name, value)| (name.clone(), value.clone())).collect(),
             created_at_ms: row.created_at.max(0) as u64,
         },
-        lease_id: row.lease_id.unwrap_or(outboxd_core::LeaseId(uuid::Uuid::nil())),
+        lease_id: row.lease_id.unwrap_or(LeaseId(uuid::Uuid::nil())),
         attempt: Attempt(row.attempts),
         lapses: row.lapses,
         lapsed: false,

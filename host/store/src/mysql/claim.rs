@@ -10,8 +10,9 @@ use uuid::Uuid;
 use super::MySql;
 use super::literal::{fill, list};
 use super::session::{Session, answer};
-use super::turns::{arrange_lanes, due, has_turn, start};
+use super::turns::{Promoted, arrange_lanes, due, has_turn, start};
 use crate::claiming::{ClaimState, Claims, Taken, by_kind};
+use crate::delivery::Successors;
 use crate::error::mysql_error;
 use crate::lookahead::Edge;
 use crate::row::{ClaimRow, milliseconds, of_lanes};
@@ -56,6 +57,32 @@ impl Claims for MySql {
     fn state(&self) -> &ClaimState {
         &self.claim_state
     }
+}
+
+/// Queues the leases of the successors among the `promoted` messages, and returns them.
+pub(super) async fn claim_successors(
+    session: &mut Session<'_>,
+    successors: &Successors,
+    promoted: &Promoted,
+    payload_max: u64,
+) -> sqlx::Result<Vec<Taken>> {
+    let claim = ClaimTerms { lease: successors.lease, lapses_max: 0, pick: Pick::FirstAttempts };
+    let terms = Terms { lease_id: successors.lease_id.0, claim, payload_max };
+    let sql = session.sql;
+    let columns = fill!(sql.claimed, terms.lease_id, payload_max);
+    let of_lane = |lane: &Lane| {
+        let ids = promoted.get(lane.topic.as_bytes()).filter(|ids| !ids.is_empty())?;
+        Some(fill!(sql.claim_by_key, columns, lane.topic, list(ids), claim.lapses_max, has_turn(sql, lane)))
+    };
+    let reads = Vec::from_iter(successors.lanes.iter().filter_map(of_lane));
+    if reads.is_empty() {
+        return Ok(Vec::new());
+    }
+    reads.into_iter().for_each(|read| session.queue(read));
+    let rows: Vec<ClaimRow> = session.send().await?;
+    let claims = Vec::from_iter(rows.into_iter().filter(ClaimRow::is_first_attempt).filter_map(|row| row.read().ok()));
+    terms.lease(session, &claims);
+    Ok(of_lanes(claims, &successors.lanes, payload_max))
 }
 
 /// The values that all messages of a claim share.

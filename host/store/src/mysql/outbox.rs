@@ -11,19 +11,20 @@ use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
 use uuid::Uuid;
 
 use super::MySql;
+use super::claim::claim_successors;
 use super::effects::publish;
 use super::literal::{Sql, fill, list};
 use super::privileges;
 use super::turns::{Locked, hex, start, update_keys};
 use crate::change::{Change, DELETED};
 use crate::claiming::claim;
-use crate::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
+use crate::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
 use crate::effects::{Effects, lease_status, saved};
 use crate::invalid_topics::{self, without_invalid};
 use crate::key_updates::KeyUpdate;
 use crate::polling;
 use crate::row::{fence, milliseconds};
-use crate::turns::{end_turns, ended};
+use crate::turns::ended;
 use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
 
 /// The most history entries in one statement, since each row scans all of them for its own.
@@ -39,7 +40,7 @@ impl DeliveryStore for MySql {
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
         let renew = |(lease_id, ids): (Uuid, Sql)| fill!(self.sql.renew, ids, lease_id, milliseconds(lease));
         let writes = Writes { statements: by_lease(held).map(renew).collect(), ..Writes::default() };
-        self.write_held(held, writes).await
+        Ok(self.write_held(held, writes).await?.statuses)
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
@@ -96,29 +97,38 @@ impl DeliveryStore for MySql {
         claim(self, lanes, terms).await
     }
 
-    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release_successors(&self, successors: &Successors) -> Result<u64, StoreError> {
+        crate::successors::release(self, successors).await
+    }
+
+    async fn settle(
+        &self,
+        settlements: &[Settlement],
+        notes: &Notes,
+        successors: Option<&Successors>,
+    ) -> Result<Settled, StoreError> {
         let effects = Effects::of(settlements, notes);
         self.binary_gate.check(&effects, self).await?;
         let effects = effects.with_stable_ids(self).await?;
-        let statuses =
-            match self.change(settlements, Change::settles(settlements, self.on_delivered, notes)?, &effects).await {
-                Err(StoreError::Refused(error)) if self.on_delivered == OnDelivered::Delete => {
-                    let kept = self
-                        .change(settlements, Change::settles(settlements, OnDelivered::Keep, notes)?, &effects)
-                        .await?;
-                    self.refusals.log("a delivered message cannot be deleted and is kept", &error);
-                    kept
-                }
-                statuses => statuses.map_err(|error| effects.refusal(error))?,
-            };
-        if end_turns(settlements) || effects.publishes() {
+        let changes = Change::settles(settlements, self.on_delivered, notes)?;
+        let settled = match self.change(settlements, changes, &effects, successors).await {
+            Err(StoreError::Refused(error)) if self.on_delivered == OnDelivered::Delete && successors.is_none() => {
+                let changes = Change::settles(settlements, OnDelivered::Keep, notes)?;
+                let kept = self.change(settlements, changes, &effects, None).await?;
+                self.refusals.log("a delivered message cannot be deleted and is kept", &error);
+                kept
+            }
+            settled => settled.map_err(|error| effects.refusal(error))?,
+        };
+        self.claim_state.count_successors(&settled.successors);
+        if settled.leaves_free_slots(settlements) || effects.publishes() {
             self.signal.raise();
         }
-        Ok(statuses)
+        Ok(settled)
     }
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
-        self.change(released, Change::releases(released, notes)?, &Effects::default()).await
+        Ok(self.change(released, Change::releases(released, notes)?, &Effects::default(), None).await?.statuses)
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
@@ -155,6 +165,7 @@ struct Writes {
     updates: HashMap<Held, KeyUpdate<String>>,
     /// The ordered topics in which slots are freed.
     ended: Vec<Lane>,
+    successors: Option<Successors>,
 }
 
 impl MySql {
@@ -180,7 +191,8 @@ impl MySql {
         settlements: &[Settlement],
         changes: Vec<Change>,
         effects: &Effects,
-    ) -> Result<Vec<LeaseStatus>, StoreError> {
+        successors: Option<&Successors>,
+    ) -> Result<Settled, StoreError> {
         let has_keys = settlements.iter().any(|one| one.has_key);
         let updates = changes.iter().filter(|change| has_keys && change.updates_key());
         let updates = updates
@@ -188,7 +200,8 @@ impl MySql {
             .collect();
         let held: Vec<Held> = settlements.iter().map(fence).collect();
         let (statements, effects) = (self.statements(&changes), effects.clone());
-        self.write_held(&held, Writes { statements, effects, updates, ended: ended(settlements) }).await
+        let successors = successors.cloned();
+        self.write_held(&held, Writes { statements, effects, updates, ended: ended(settlements), successors }).await
     }
 
     /// Builds a settle's statements. Changes that differ only in their history entries share one.
@@ -223,29 +236,35 @@ impl MySql {
     }
 
     /// Locks the messages whose lease is held, and writes. It takes one round trip unless there are keys or follow-ups.
-    async fn write_held(&self, held: &[Held], writes: Writes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn write_held(&self, held: &[Held], writes: Writes) -> Result<Settled, StoreError> {
         let locks: Vec<Sql> = by_lease(held).map(|(lease_id, ids)| fill!(self.sql.held, ids, lease_id)).collect();
         let (writes, silence_max) = (Arc::new(writes), self.silence_max);
+        let payload_max = self.payload_max;
         let written = self.settles.run(move |session| {
             Box::pin(async move {
                 session.begin(silence_max);
                 locks.into_iter().for_each(|lock| session.queue(lock));
                 let mut found = HashSet::new();
+                let mut claims = Vec::new();
                 if !writes.updates.is_empty() || writes.effects.publishes() {
                     let locked: Vec<Locked> = session.send().await?;
                     found.extend(locked.iter().filter_map(Locked::held));
                     publish(session, &writes.effects, |held| found.contains(held));
-                    update_keys(session, &writes.ended, &locked, |one| writes.updates.get(&one.held()?).cloned())
-                        .await?;
+                    let update_of = |one: &Locked| writes.updates.get(&one.held()?).cloned();
+                    let promoted = update_keys(session, &writes.ended, &locked, update_of).await?;
+                    if let Some(successors) = &writes.successors {
+                        claims = claim_successors(session, successors, &promoted, payload_max).await?;
+                    }
                 }
                 writes.statements.iter().for_each(|statement| session.queue(statement.clone()));
                 session.commit();
                 found.extend(session.send().await?.iter().filter_map(Locked::held));
-                Ok(found)
+                Ok((found, claims))
             })
         });
-        let found = written.await?;
-        Ok(held.iter().map(|one| if found.contains(one) { LeaseStatus::Held } else { LeaseStatus::Lost }).collect())
+        let (found, successors) = written.await?;
+        let status = |one| if found.contains(one) { LeaseStatus::Held } else { LeaseStatus::Lost };
+        Ok(Settled { statuses: held.iter().map(status).collect(), successors })
     }
 }
 

@@ -83,6 +83,17 @@ struct Asked {
     updates: HashMap<String, KeyUpdate<String>>,
 }
 
+#[derive(Default)]
+struct Arranged {
+    /// How many keys had no locked message, or were paused for one.
+    changed: u64,
+    /// The messages that got a slot.
+    given: Vec<Uuid>,
+}
+
+/// The messages to which a settle has passed a slot, by topic.
+pub(super) type Promoted = BTreeMap<Vec<u8>, Vec<Uuid>>;
+
 /// Reads the first due messages of a lane.
 pub(super) async fn due(
     session: &mut Session<'_>,
@@ -134,19 +145,19 @@ pub(super) async fn arrange_lanes(
         let free =
             fill!(sql.free_keys, lane.topic, keys_max(lanes).min(FREE_KEYS_MAX), free_from.of(&lane.topic).due_us);
         asked.keys.extend(session.column::<Name>(free).await?);
-        changed += arrange_keys(session, lane.topic.as_bytes(), lanes, mode, pick, asked).await?;
+        changed += arrange_keys(session, lane.topic.as_bytes(), lanes, mode, pick, asked).await?.changed;
     }
     Ok(changed)
 }
 
 /// Applies results to their keys, and passes the slots that are freed in `lanes` to the next messages. It must run
-/// before a finished message is deleted.
+/// before a finished message is deleted. Returns those next messages by topic, and leaves them locked.
 pub(super) async fn update_keys(
     session: &mut Session<'_>,
     lanes: &[Lane],
     messages: &[Locked],
     update_of: impl Fn(&Locked) -> Option<KeyUpdate<String>>,
-) -> sqlx::Result<()> {
+) -> sqlx::Result<Promoted> {
     let mut topics: BTreeMap<Vec<u8>, Asked> = BTreeMap::new();
     for message in messages {
         let (Some(key), Some(update)) = (&message.key, update_of(message)) else { continue };
@@ -154,10 +165,12 @@ pub(super) async fn update_keys(
         asked.keys.insert(key.clone());
         asked.updates.insert(update.id.clone(), update);
     }
+    let mut promoted = Promoted::new();
     for (topic, asked) in topics {
-        arrange_keys(session, &topic, lanes, ArrangeMode::Ended, Pick::OLDEST, asked).await?;
+        let arranged = arrange_keys(session, &topic, lanes, ArrangeMode::Ended, Pick::OLDEST, asked).await?;
+        promoted.insert(topic, arranged.given);
     }
-    Ok(())
+    Ok(promoted)
 }
 
 async fn arrange_keys(
@@ -167,15 +180,15 @@ async fn arrange_keys(
     mode: ArrangeMode,
     pick: Pick,
     Asked { keys, due, updates }: Asked,
-) -> sqlx::Result<u64> {
+) -> sqlx::Result<Arranged> {
     if keys.is_empty() {
-        return Ok(0);
+        return Ok(Arranged::default());
     }
     let skip = fill!(if updates.is_empty() { "skip locked" } else { "" });
     let mut keys: Vec<LockedKey> = session.rows(fill!(session.sql.lock_keys, topic, list(keys), skip)).await?;
     keys.retain(|key| updates.is_empty() || key.turns().iter().any(|id| updates.contains_key(id)));
     if keys.is_empty() {
-        return Ok(0);
+        return Ok(Arranged::default());
     }
     let lane = lanes.iter().find(|lane| lane.topic.as_bytes() == topic).map(std::slice::from_ref).unwrap_or_default();
     let messages = read_messages(session, topic, lane, &keys, due).await?;
@@ -199,9 +212,9 @@ async fn arrange_keys(
         let ours: HashSet<String> = session.column(lock).await?.into_iter().map(hex).collect();
         changes.retain(|change| change.yielded.as_ref().is_none_or(|id| ours.contains(id)));
     }
-    let changed = write_messages(session, &keys, &mut changes).await?;
+    let arranged = write_messages(session, &keys, &mut changes).await?;
     write_keys(session, topic, &keys, changes);
-    Ok(changed)
+    Ok(arranged)
 }
 
 /// Reads the messages that are due or have a slot, plus the first waiting ones if the topic has a lane.
@@ -227,13 +240,17 @@ async fn read_messages(
 }
 
 /// Makes the messages that get a slot pending, and holds the others. If one that should get a slot is locked, its key
-/// gets no head and is arranged again later. Returns how many keys had no locked message, or were paused for one.
-async fn write_messages(session: &mut Session<'_>, keys: &[LockedKey], changes: &mut [KeyChange]) -> sqlx::Result<u64> {
+/// gets no head and is arranged again later.
+async fn write_messages(
+    session: &mut Session<'_>,
+    keys: &[LockedKey],
+    changes: &mut [KeyChange],
+) -> sqlx::Result<Arranged> {
     let sql = session.sql;
     let ids: Vec<Uuid> =
         changes.iter().flat_map(|one| one.given.iter().chain(&one.held)).filter_map(|id| unhex(id)).collect();
     if ids.is_empty() {
-        return Ok(changes.len() as u64);
+        return Ok(Arranged { changed: changes.len() as u64, given: Vec::new() });
     }
     let lock = fill!(sql.lock, list(ids), list(["pending", "processing", "held"]), fill!("skip locked"));
     let ours: HashSet<String> = session.column(lock).await?.into_iter().map(hex).collect();
@@ -245,15 +262,15 @@ async fn write_messages(session: &mut Session<'_>, keys: &[LockedKey], changes: 
         }
         let is_paused = change.place.parse().is_ok_and(|place: usize| keys[place].pause_if_locked(change, &ours));
         complete += u64::from(is_paused || change.given.iter().chain(&change.held).all(|id| ours.contains(id)));
-        given.extend(change.given.iter().filter(|id| ours.contains(*id)).map(|id| unhex(id)));
-        held.extend(change.held.iter().filter(|id| ours.contains(*id)).map(|id| unhex(id)));
+        given.extend(change.given.iter().filter(|id| ours.contains(*id)).filter_map(|id| unhex(id)));
+        held.extend(change.held.iter().filter(|id| ours.contains(*id)).filter_map(|id| unhex(id)));
     }
-    for (statement, ids) in [(&sql.let_go, given), (&sql.hold, held)] {
+    for (statement, ids) in [(&sql.let_go, &given), (&sql.hold, &held)] {
         if !ids.is_empty() {
             session.queue(fill!(statement, list(ids)));
         }
     }
-    Ok(complete)
+    Ok(Arranged { changed: complete, given })
 }
 
 fn write_keys(session: &mut Session<'_>, topic: &[u8], keys: &[LockedKey], changes: Vec<KeyChange>) {

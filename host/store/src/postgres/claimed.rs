@@ -7,7 +7,7 @@ use sqlx::postgres::{PgRow, PgValueRef};
 use sqlx::{Error, Row as _, TypeInfo as _, ValueRef as _};
 
 use crate::claiming::Taken;
-use crate::retries::past;
+use crate::retries::{Times, past};
 use crate::row::{count, headers};
 
 /// PostgreSQL's epoch, the year 2000. Microseconds since 1970.
@@ -17,7 +17,7 @@ const ORIGIN_US: i64 = 946_684_800_000_000;
 /// 1970.
 const CREATED_AT_MS_MAX: i64 = 253_402_300_799_999;
 
-/// Reads one row of claim.sql or claim_by_key.sql.
+/// Reads a row that begins with the columns of claimed.sql.
 pub(super) fn claim(row: &PgRow) -> Result<Taken, Error> {
     let headers_json = text(&row.try_get_raw(5)?)?;
     let message = Message {
@@ -34,7 +34,12 @@ pub(super) fn claim(row: &PgRow) -> Result<Taken, Error> {
     let time =
         |column| bytes(&row.try_get_raw(column)?)?.map(|time| milliseconds(time).map(|ms| ms as i64)).transpose();
     let last_entry = text(&row.try_get_raw(13)?)?;
-    let past = past(row.try_get(12)?, last_entry.as_deref(), time(14)?, time(15)?.unwrap_or_default());
+    let times = Times {
+        created_at_ms: message.created_at_ms as i64,
+        expires_at_ms: time(14)?,
+        now_ms: time(15)?.unwrap_or_default(),
+    };
+    let past = past(row.try_get(12)?, last_entry.as_deref(), times);
     let claim = Claim {
         message,
         lease_id: LeaseId(row.try_get(7)?),

@@ -23,6 +23,7 @@ mod repair;
 mod sequence;
 mod session;
 mod settings;
+mod settle;
 mod shared;
 mod shared_listener;
 mod subscription;

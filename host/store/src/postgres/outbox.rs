@@ -13,15 +13,15 @@ use uuid::Uuid;
 
 use super::turns::are_ordered;
 use super::{Postgres, claimed};
-use crate::change::{Change, DELETED, only_deletes};
+use crate::change::{Change, only_deletes};
 use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
 use crate::database::{Database, query};
-use crate::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
+use crate::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
 use crate::effects::{Effects, lease_status, saved};
 use crate::lookahead::Edge;
 use crate::polling;
 use crate::row::{HeldRow, fence, in_order, milliseconds, of_lanes, statuses};
-use crate::turns::{ArrangeMode, end_turns, window};
+use crate::turns::{ArrangeMode, window};
 use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
 
 #[async_trait]
@@ -110,34 +110,49 @@ impl DeliveryStore for Postgres {
         claim(self, lanes, terms).await
     }
 
-    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release_successors(&self, successors: &Successors) -> Result<u64, StoreError> {
+        crate::successors::release(self, successors).await
+    }
+
+    async fn settle(
+        &self,
+        settlements: &[Settlement],
+        notes: &Notes,
+        successors: Option<&Successors>,
+    ) -> Result<Settled, StoreError> {
         let effects = Effects::of(settlements, notes);
         self.binary_gate.check(&effects, self).await?;
         let effects = effects.with_stable_ids(self).await?;
-        let settled = if settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered)) {
-            self.delete(settlements, &effects).await
+        let written = if settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered)) {
+            self.delete(settlements, &effects, successors).await
         } else {
-            self.settle_any(settlements, Change::settles(settlements, self.on_delivered, notes)?, &effects).await
+            let changes = Change::settles(settlements, self.on_delivered, notes)?;
+            self.settle_any(settlements, changes, &effects, successors).await
         };
-        let rows = match settled {
-            Err(StoreError::Refused(error)) => {
+        let written = match written {
+            Err(StoreError::Refused(error)) if successors.is_none() => {
                 let changes = self.plain(Change::settles(settlements, OnDelivered::Keep, notes)?, &error).await?;
-                self.settle_any(settlements, changes, &effects).await?
+                self.settle_any(settlements, changes, &effects, None).await?
             }
-            settled => settled.map_err(|error| effects.refusal(error))?,
+            written => written.map_err(|error| effects.refusal(error))?,
         };
-        self.made_dead(rows.len() as u64);
-        if end_turns(settlements) || effects.publishes() {
+        self.made_dead(written.held.len() as u64);
+        let settled = Settled {
+            statuses: statuses(settlements.iter().map(fence), written.held)?,
+            successors: self.read_claims(&written.successors, successors.map_or(&[], |asked| &asked.lanes)),
+        };
+        self.claim_state.count_successors(&settled.successors);
+        if settled.leaves_free_slots(settlements) || effects.publishes() {
             self.signal.raise();
         }
-        statuses(settlements.iter().map(fence), rows)
+        Ok(settled)
     }
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         let changes = Change::releases(released, notes)?;
         let updates_keys = changes.iter().any(Change::updates_key);
         let release = async |changes| match updates_keys {
-            true => self.settle_any(released, changes, &Effects::default()).await,
+            true => self.settle_any(released, changes, &Effects::default(), None).await.map(|written| written.held),
             false => self.release_all(changes).await,
         };
         let rows = match release(changes).await {
@@ -186,13 +201,7 @@ impl Claims for Postgres {
         if let Some(listener) = self.listener.as_ref().filter(|_| !rows.is_empty()) {
             listener.claimed();
         }
-        self.made_dead(rows.len() as u64);
-        // An undecodable row must not make the other messages' leases expire.
-        let readable = |row| {
-            let unread = |error: &sqlx::Error| self.refusals.log("a message cannot be read, nor delivered", error);
-            claimed::claim(row).inspect_err(unread).ok()
-        };
-        Ok(of_lanes(rows.iter().filter_map(readable).collect(), lanes, self.payload_max as u64))
+        Ok(self.read_claims(&rows, lanes))
     }
 
     async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
@@ -262,66 +271,14 @@ impl Postgres {
             .await
     }
 
-    async fn release_all(&self, changes: Vec<Change>) -> Result<Vec<HeldRow<Uuid>>, StoreError> {
-        let (changes, sql, prepared) = (Columns::from(changes), AssertSqlSafe(self.sql.release.clone()), self.prepared);
-        self.settles
-            .run(move |connection| {
-                let query = sqlx::query_as(sql)
-                    .persistent(prepared)
-                    .bind(changes.ids)
-                    .bind(changes.lease_ids)
-                    .bind(changes.after_ms);
-                let query = query.bind(changes.reasons).bind(changes.errors).bind(changes.entries);
-                Box::pin(query.fetch_all(connection))
-            })
-            .await
-    }
-
-    /// Settles any mix of transitions, and returns the leases that were held.
-    async fn settle_any(
-        &self,
-        settlements: &[Settlement],
-        changes: Vec<Change>,
-        effects: &Effects,
-    ) -> Result<Vec<HeldRow<Uuid>>, StoreError> {
-        let only_updates = changes.iter().all(|change| change.state != DELETED);
-        let is_simple = only_updates && settlements.iter().all(|settlement| !settlement.has_key);
-        let sql = if is_simple { &self.sql.settle_update_keyless } else { &self.sql.settle };
-        let (changes, sql, prepared) = (Columns::from(changes), AssertSqlSafe(sql.clone()), self.prepared);
-        self.with_effects(effects, move |connection| {
-            let query =
-                sqlx::query_as(sql).persistent(prepared).bind(changes.ids).bind(changes.lease_ids).bind(changes.states);
-            let query = query.bind(changes.after_ms).bind(changes.reasons).bind(changes.errors).bind(changes.entries);
-            if is_simple {
-                return Box::pin(query.fetch_all(connection));
-            }
-            let query = query.bind(changes.frees_key).bind(changes.rest_ms);
-            let query = query.bind(changes.causes).bind(changes.key_failures).bind(changes.in_order);
-            Box::pin(query.bind(changes.is_release).fetch_all(connection))
-        })
-        .await
-    }
-
-    /// Settles messages that only need to be deleted, and returns the leases that were held.
-    async fn delete(&self, settlements: &[Settlement], effects: &Effects) -> Result<Vec<HeldRow<Uuid>>, StoreError> {
-        let mut settlements: Vec<&Settlement> = settlements.iter().collect();
-        settlements.sort_unstable_by_key(|settlement| settlement.id);
-        let (ids, lease_ids): (Vec<Uuid>, Vec<Uuid>) =
-            settlements.iter().map(|settlement| (settlement.id.0, settlement.lease_id.0)).unzip();
-        let in_order = settlements.iter().any(|settlement| settlement.has_key).then(|| {
-            settlements.iter().map(|settlement| matches!(settlement.order, Order::ByKey { .. })).collect::<Vec<_>>()
-        });
-        let sql = if in_order.is_some() { &self.sql.settle_delete } else { &self.sql.settle_delete_keyless };
-        let (sql, prepared) = (AssertSqlSafe(sql.clone()), self.prepared);
-        self.with_effects(effects, move |connection| {
-            let query = sqlx::query_as(sql).persistent(prepared).bind(ids).bind(lease_ids);
-            let query = match in_order {
-                Some(in_order) => query.bind(in_order),
-                None => query,
-            };
-            Box::pin(query.fetch_all(connection))
-        })
-        .await
+    /// Decodes claimed rows. An undecodable one must not make the other messages' leases expire.
+    fn read_claims(&self, rows: &[PgRow], lanes: &[Lane]) -> Vec<Taken> {
+        self.made_dead(rows.len() as u64);
+        let readable = |row| {
+            let unread = |error: &sqlx::Error| self.refusals.log("a message cannot be read, nor delivered", error);
+            claimed::claim(row).inspect_err(unread).ok()
+        };
+        of_lanes(rows.iter().filter_map(readable).collect(), lanes, self.payload_max as u64)
     }
 }
 
@@ -336,44 +293,4 @@ pub(super) fn start_columns<'a>(
 /// Statements take a lease as a duration, so that only the database's clock decides when it expires.
 fn lease_ms(lease: Duration) -> i64 {
     milliseconds(lease)
-}
-
-/// The changes as one array per parameter.
-#[derive(Default)]
-struct Columns {
-    ids: Vec<Uuid>,
-    lease_ids: Vec<Uuid>,
-    states: Vec<&'static str>,
-    after_ms: Vec<i64>,
-    reasons: Vec<Option<&'static str>>,
-    errors: Vec<Option<String>>,
-    entries: Vec<String>,
-    frees_key: Vec<bool>,
-    rest_ms: Vec<i64>,
-    causes: Vec<Option<&'static str>>,
-    key_failures: Vec<Option<i64>>,
-    in_order: Vec<bool>,
-    is_release: Vec<bool>,
-}
-
-impl From<Vec<Change>> for Columns {
-    fn from(changes: Vec<Change>) -> Self {
-        let mut columns = Columns::default();
-        for change in changes {
-            columns.is_release.push(change.is_release());
-            columns.ids.push(change.id.0);
-            columns.lease_ids.push(change.lease_id.0);
-            columns.states.push(change.state);
-            columns.after_ms.push(change.after_ms);
-            columns.reasons.push(change.reason);
-            columns.errors.push(change.error);
-            columns.entries.push(change.entry.text());
-            columns.frees_key.push(change.frees_key);
-            columns.rest_ms.push(change.rest_ms);
-            columns.causes.push(change.cause);
-            columns.key_failures.push(change.key_failures.map(i64::from));
-            columns.in_order.push(change.in_order);
-        }
-        columns
-    }
 }

@@ -30,14 +30,15 @@ impl Postgres {
         starts: &Starts,
     ) -> Result<u64, StoreError> {
         let mut rows = self.read_turns(lanes, mode, pick, starts).await?;
-        if rows.iter().any(KeyRow::is_new) {
+        let added = rows.iter().filter(|row| row.is_new() && row.head.is_some()).count() as u64;
+        if rows.iter().any(|row| row.is_new() && row.head.is_none()) {
             // A statement does not see rows that it adds itself.
             rows = self.read_turns(lanes, mode, pick, starts).await?;
         }
         rows.extend(self.first_attempts(lacking_first_attempts(&rows, lanes), per_key_max(lanes)).await?);
         let changes = arrange(rows, lanes, mode, pick, &HashMap::new());
         if changes.is_empty() {
-            return Ok(0);
+            return Ok(added);
         }
         let changes = serde_json::json!(changes).to_string();
         let (sql, prepared) = (AssertSqlSafe(self.sql.write_turns.clone()), self.prepared);
@@ -47,7 +48,7 @@ impl Postgres {
                 Box::pin(sqlx::query_scalar(sql).persistent(prepared).bind(changes).fetch_one(connection))
             })
             .await?;
-        Ok(written.max(0) as u64)
+        Ok(added + written.max(0) as u64)
     }
 
     async fn read_turns(
@@ -60,13 +61,14 @@ impl Postgres {
         let (topics, due_us, ids) = start_columns(lanes.iter().map(|lane| &lane.topic), starts);
         let (_, free_us, _) = start_columns(lanes.iter().map(|lane| &lane.topic), &self.claim_state.bounds_of(lanes));
         let (window, keys, per_key) = (window(lanes, mode), keys_max(lanes), per_key_max(lanes));
+        let are_ordered = are_ordered(lanes);
         let (sql, prepared) = (AssertSqlSafe(self.sql.read_turns.clone()), self.prepared);
         self.claims
             .run(move |connection| {
                 let query = sqlx::query_as(sql).persistent(prepared).bind(topics).bind(window).bind(keys);
                 let query = query.bind(mode == ArrangeMode::Idle).bind(per_key);
                 let query = query.bind(pick == Pick::FirstAttempts).bind(due_us).bind(ids);
-                Box::pin(query.bind(free_us).fetch_all(connection))
+                Box::pin(query.bind(free_us).bind(are_ordered).fetch_all(connection))
             })
             .await
     }

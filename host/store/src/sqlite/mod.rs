@@ -20,7 +20,7 @@ pub(crate) use shared::{Files, Shared};
 
 crate::statement::statements! {
     due_topics invalid_topic claim renew held settle settle_delete settle_unordered release
-    claim_by_key window_start add_keys read_turns write_turns forget_keys let_go hold
+    claim_by_key claim_successors window_start add_keys read_turns write_turns forget_keys let_go hold
     unorder unorder_keys
     list_undelivered backlog discard purge_delivered purge_dead
     free_dedup_keys publish_copies publish_drafts save saved forget_checkpoints

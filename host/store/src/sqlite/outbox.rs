@@ -17,13 +17,13 @@ use super::turns::{FAILURES_MAX, arrange_keys, lanes_json, start_columns};
 use crate::change::{Change, only_deletes};
 use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
 use crate::database::{Database, query};
-use crate::delivery::{Claimed, DeliveryStore, Notes, Waiting, WaitingPage};
+use crate::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
 use crate::effects::{Effects, lease_status, saved};
 use crate::invalid_topics::{self, without_invalid};
 use crate::key_updates::KeyUpdate;
 use crate::lookahead::Edge;
 use crate::row::{ClaimRow, HeldRow, fence, in_order, milliseconds, of_lanes, statuses};
-use crate::turns::{ArrangeMode, end_turns, ended, slots_max, window};
+use crate::turns::{ArrangeMode, ended, frees_slot, slots_max, window};
 use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
 
 #[async_trait]
@@ -105,14 +105,23 @@ impl DeliveryStore for Sqlite {
         claim(self, lanes, terms).await
     }
 
-    async fn settle(&self, settlements: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+    async fn release_successors(&self, successors: &Successors) -> Result<u64, StoreError> {
+        crate::successors::release(self, successors).await
+    }
+
+    async fn settle(
+        &self,
+        settlements: &[Settlement],
+        notes: &Notes,
+        successors: Option<&Successors>,
+    ) -> Result<Settled, StoreError> {
         let (ended, effects) = (ended(settlements), Effects::of(settlements, notes));
         self.binary_gate.check(&effects, self).await?;
         let effects = effects.with_stable_ids(self).await?;
         let only_deletes = settlements.iter().all(|settlement| only_deletes(settlement, self.on_delivered));
-        if !end_turns(settlements) && only_deletes && !effects.publishes() {
+        if !settlements.iter().any(frees_slot) && only_deletes && !effects.publishes() {
             match self.delete_all(settlements).await {
-                Ok(true) => return Ok(vec![LeaseStatus::Held; settlements.len()]),
+                Ok(true) => return Ok(vec![LeaseStatus::Held; settlements.len()].into()),
                 // The statements below find the rows that cannot be deleted.
                 Ok(false) | Err(StoreError::Refused(_)) => {}
                 Err(error) => return Err(error),
@@ -120,24 +129,29 @@ impl DeliveryStore for Sqlite {
         }
         let statements = vec![self.sql.settle.clone(), self.sql.settle_delete.clone()];
         let changes = Change::settles(settlements, self.on_delivered, notes)?;
-        let rows = match self.change_held(&changes, statements.clone(), &ended, &effects).await {
-            Err(StoreError::Refused(error)) => {
+        let (rows, claims) = match self.change_held(&changes, statements.clone(), &ended, &effects, successors).await {
+            Err(StoreError::Refused(error)) if successors.is_none() => {
                 let changes = Change::settles(settlements, OnDelivered::Keep, notes)?;
-                let rows = self.change_held(&changes, statements, &ended, &effects).await?;
+                let written = self.change_held(&changes, statements, &ended, &effects, None).await?;
                 self.refusals.log("a delivered message cannot be deleted and is kept", &error);
-                rows
+                written
             }
-            rows => rows.map_err(|error| effects.refusal(error))?,
+            written => written.map_err(|error| effects.refusal(error))?,
         };
-        if end_turns(settlements) || effects.publishes() {
+        let settled = Settled {
+            statuses: statuses(settlements.iter().map(fence), rows)?,
+            successors: self.read_claims(claims, &ended),
+        };
+        if settled.leaves_free_slots(settlements) || effects.publishes() {
             self.signal.raise();
         }
-        statuses(settlements.iter().map(fence), rows)
+        Ok(settled)
     }
 
     async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
         let changes = Change::releases(released, notes)?;
-        let rows = self.change_held(&changes, vec![self.sql.release.clone()], &[], &Effects::default()).await?;
+        let (rows, _) =
+            self.change_held(&changes, vec![self.sql.release.clone()], &[], &Effects::default(), None).await?;
         statuses(released.iter().map(fence), rows)
     }
 
@@ -171,9 +185,7 @@ impl Claims for Sqlite {
                 Err(_) => break,
             }
         }
-        // One unreadable row must not cost the others their lease.
-        let readable = |row: ClaimRow| row.read().map_err(|error| warn!("a message cannot be delivered: {error}")).ok();
-        Ok(of_lanes(rows.into_iter().filter_map(readable).collect(), lanes, self.payload_max as u64))
+        Ok(self.read_claims(rows, lanes))
     }
 
     async fn arrange(&self, lanes: &[Lane], mode: ArrangeMode, pick: Pick, starts: &Starts) -> Result<u64, StoreError> {
@@ -184,7 +196,7 @@ impl Claims for Sqlite {
                 let changed =
                     arrange_keys(&mut transaction, &sql, &lanes, mode, (pick, &starts), HashMap::new()).await?;
                 transaction.commit().await?;
-                Ok(changed)
+                Ok(changed.len() as u64)
             })
         })
         .await
@@ -205,6 +217,12 @@ impl Claims for Sqlite {
 }
 
 impl Sqlite {
+    /// Decodes claimed rows. One unreadable row must not cost the others their lease.
+    fn read_claims(&self, rows: Vec<ClaimRow>, lanes: &[Lane]) -> Vec<Taken> {
+        let readable = |row: ClaimRow| row.read().map_err(|error| warn!("a message cannot be delivered: {error}")).ok();
+        of_lanes(rows.into_iter().filter_map(readable).collect(), lanes, self.payload_max as u64)
+    }
+
     /// Claims for lanes of one kind, by the statement for them.
     async fn claim_lanes(
         &self,
@@ -248,19 +266,22 @@ impl Sqlite {
     }
 
     /// Runs `statements` on `changes` in one transaction, which also writes the effects and passes on the slots that
-    /// are freed in the lanes `ended`. Returns the leases that were held.
+    /// are freed in the lanes `ended`. Returns the leases that were held, and the successors.
     async fn change_held(
         &self,
         changes: &[Change],
         statements: Vec<Arc<str>>,
         ended: &[Lane],
         effects: &Effects,
-    ) -> Result<Vec<HeldRow<String>>, StoreError> {
+        successors: Option<&Successors>,
+    ) -> Result<(Vec<HeldRow<String>>, Vec<ClaimRow>), StoreError> {
         let updates = changes.iter().filter(|change| change.updates_key());
         let mut updates: HashMap<String, KeyUpdate<String>> =
             updates.map(|change| (change.id.to_string(), KeyUpdate::of(change.id.to_string(), change))).collect();
         let (changes, sql, ended) = (json(changes), self.sql.clone(), ended.to_vec());
         let effects = super::effects::statements(&sql, effects);
+        let successors = successors.cloned();
+        let payload_max = self.payload_max;
         self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
@@ -271,22 +292,28 @@ impl Sqlite {
                 }
                 let keyed: HashSet<&str> = rows.iter().filter_map(HeldRow::id_of_keyed).collect();
                 updates.retain(|id, _| keyed.contains(&**id));
+                let mut promoted = Vec::new();
                 if !updates.is_empty() {
-                    arrange_keys(
-                        &mut transaction,
-                        &sql,
-                        &ended,
-                        ArrangeMode::Ended,
-                        (Pick::OLDEST, &Starts::default()),
-                        updates,
-                    )
-                    .await?;
+                    let from = (Pick::OLDEST, &Starts::default());
+                    let keys = arrange_keys(&mut transaction, &sql, &ended, ArrangeMode::Ended, from, updates).await?;
+                    promoted.extend(keys.into_iter().flat_map(|key| key.given));
                 }
                 for statement in statements {
                     sqlx::query(AssertSqlSafe(statement)).bind(changes.clone()).execute(&mut *transaction).await?;
                 }
+                let mut claims = Vec::new();
+                if let Some(successors) = successors.filter(|_| !promoted.is_empty()) {
+                    claims = sqlx::query_as(AssertSqlSafe(sql.claim_successors.clone()))
+                        .bind(json!(promoted).to_string())
+                        .bind(json!(successors.topics()).to_string())
+                        .bind(milliseconds(successors.lease))
+                        .bind(payload_max)
+                        .bind(lease_text(successors.lease_id))
+                        .fetch_all(&mut *transaction)
+                        .await?;
+                }
                 transaction.commit().await?;
-                Ok(rows)
+                Ok((rows, claims))
             })
         })
         .await

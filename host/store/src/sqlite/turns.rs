@@ -10,10 +10,10 @@ use sqlx::{AssertSqlSafe, SqliteConnection};
 
 use super::Statements;
 use crate::key_updates::KeyUpdate;
-use crate::turns::{ArrangeMode, KeyRow, arrange, keys_max, lacking_first_attempts, per_key_max, window};
+use crate::turns::{ArrangeMode, KeyChange, KeyRow, arrange, keys_max, lacking_first_attempts, per_key_max, window};
 
-/// Applies results to their keys, gives free slots to waiting messages, and holds the other due ones. Returns how many
-/// keys changed. It must run before a finished message is updated or deleted.
+/// Applies results to their keys, gives free slots to waiting messages, and holds the other due ones. Returns the
+/// changed keys. It must run before a finished message is updated or deleted.
 pub(super) async fn arrange_keys(
     connection: &mut SqliteConnection,
     sql: &Statements,
@@ -21,7 +21,7 @@ pub(super) async fn arrange_keys(
     mode: ArrangeMode,
     (pick, starts): (Pick, &Starts),
     updates: HashMap<String, KeyUpdate<String>>,
-) -> sqlx::Result<u64> {
+) -> sqlx::Result<Vec<KeyChange>> {
     let (asked, window, only_first) = (lanes_json(lanes, starts), window(lanes, mode), pick == Pick::FirstAttempts);
     if mode != ArrangeMode::Ended {
         let add = sqlx::query(AssertSqlSafe(sql.add_keys.clone())).bind(&asked).bind(window).bind(only_first);
@@ -44,7 +44,7 @@ pub(super) async fn arrange_keys(
     }
     let changes = arrange(rows, lanes, mode, pick, &updates);
     if changes.is_empty() {
-        return Ok(0);
+        return Ok(changes);
     }
     let given: Vec<&String> = changes.iter().flat_map(|change| &change.given).collect();
     let held: Vec<&String> = changes.iter().flat_map(|change| &change.held).collect();
@@ -56,7 +56,7 @@ pub(super) async fn arrange_keys(
     ] {
         sqlx::query(AssertSqlSafe(statement.clone())).bind(what.to_string()).execute(&mut *connection).await?;
     }
-    Ok(changes.len() as u64)
+    Ok(changes)
 }
 
 /// The lanes as the statements' `json_each` reads them.

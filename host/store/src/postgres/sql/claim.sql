@@ -4,7 +4,9 @@
 -- update finds its rows by their place, which does not change while they are locked. now() is right, not
 -- clock_timestamp(): with a volatile bound the scan would read every future message of the topic.
 update only {table} as m
-{lease}
+{lease},
+    -- All rows share one lease ID: random bits for each row would take a tenth of the claim.
+    lease_id = (select gen_random_uuid())
 where m.ctid = any (array(
     select due.place
     from (

@@ -5,7 +5,9 @@
 -- The statement is claim.sql, except that a message with a key must have its turn. Due messages without a turn are read
 -- in vain until they are held.
 update only {table} as m
-{lease}
+{lease},
+    -- All rows share one lease ID: random bits for each row would take a tenth of the claim.
+    lease_id = (select gen_random_uuid())
 where m.ctid = any (array(
     select due.place
     from (

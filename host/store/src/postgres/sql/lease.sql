@@ -1,10 +1,8 @@
--- Leases message m for $3 milliseconds, and counts the attempt.
+-- Leases message m for $3 milliseconds, and counts the attempt. The statement adds the lease ID.
 set state = 'processing',
     attempts = least(coalesce(m.attempts, 0), 2147483646) + 1,
     lapses = least(coalesce(m.lapses, 0), 2147483646) + case when m.state = 'processing' then 1 else 0 end,
     available_at = now() + $3 * interval '1 millisecond',
-    -- All rows share one lease id: random bits for each row would take a tenth of the claim.
-    lease_id = (select gen_random_uuid()),
     -- The reason tells an operator why the message runs again, and the relay that this claim took over a lost lease: an
     -- update cannot return old values.
     reason = case when m.state = 'processing' then 'lapsed' else m.reason end,

@@ -1,7 +1,13 @@
--- The next message of an ordered key gets its slot here, as write_turns.sql would give it: that saves a second write of
--- the key. It reads the keys from `locked`, and returns their new heads as `turn`.
-chosen as materialized (
+-- Passes the slots of the ordered keys in `locked` to their next messages, as write_turns.sql would. That saves a second
+-- write of each key. It defines `promoted`, the keys' new heads; `removed_keys`, those that have no message left; and
+-- `successors`, the new heads that it has claimed (successors.rs).
+--   $3 their lease in milliseconds
+--   $4 the largest payload
+--   $5 the topics in which it claims
+--   $6 their lease ID
+freed as materialized (
     select
+        l.place,
         l.topic,
         l.key,
         (
@@ -12,29 +18,55 @@ chosen as materialized (
                 and m.state in ('pending', 'held')
             order by m.seq, m.id
             limit 1
-        ) as first
+        ) as next_id
     from locked as l
     where l.head = any (l.in_order)
         and l.turns = '{}'
         and l.rest_ms = 0
         and l.free_at <= now()
 ),
--- The chosen message may have ended meanwhile, so its state is checked again under the lock. If another session has it
--- locked, write_turns.sql gives the slot later.
+-- The message may have ended meanwhile, so its state is checked again under the lock. If another session has it locked,
+-- write_turns.sql gives the slot later.
 next as materialized (
-    select m.id, m.state
-    from {table} as m
-    where m.id = any (array(select chosen.first from chosen where chosen.first is not null))
-        and m.state in ('pending', 'held')
+    select
+        o.id,
+        o.state,
+        (
+            o.topic = any ($5::text[])
+            and o.available_at <= now()
+            and coalesce(o.lapses, 0) = 0
+            and {is_first_attempt}
+            and (select c.paused_at from {control} as c where c.topic = o.topic collate "default" and c.key = '') is null
+            and {not_cancelled}
+        ) is true as is_claimed
+    from {table} as o
+    where o.id = any (array(select freed.next_id from freed where freed.next_id is not null))
+        and o.state in ('pending', 'held')
     for update skip locked
 ),
-turn as materialized (
-    select c.topic, c.key, c.first
-    from chosen as c
-    join next as n on n.id = c.first
+promoted as materialized (
+    select f.topic, f.key, f.next_id as head
+    from freed as f
+    join next as n on n.id = f.next_id
 ),
-let_go as (
+made_pending as (
     update {table} as m
     set state = 'pending', available_at = greatest(m.available_at, now())
-    where m.id = any (array(select next.id from next where next.state = 'held'))
+    where m.id = any (array(select next.id from next where next.state = 'held' and not next.is_claimed))
+),
+successors as (
+    update {table} as m
+    {lease},
+        lease_id = $6::uuid
+    where m.id = any (array(select next.id from next where next.is_claimed))
+    returning
+        {claimed},
+        0::bigint as key_failures
+),
+-- A key that was written since this statement began may have held messages that it cannot see. That version of the key's row
+-- is invisible here too, so it is not deleted.
+removed_keys as (
+    delete from {keys} as k
+    where k.ctid = any (array(select freed.place from freed where freed.next_id is null))
+    returning k.ctid as place
 )

@@ -1,19 +1,27 @@
--- The keys of these topics that have something due or are free, each beside the messages that tell whose turn it is: $1
--- topics, $2 due messages to look at per topic, $3 free keys per topic, $4 whether to read keys whose turn a message
--- has, $5 held messages per key, $6 whether only first attempts count as due, $7 and $8 the position to start at, $9
--- the time from which free keys are read. Keys that are missing for due messages are added; their rows have no place
--- yet, and the next statement sees them.
+-- Reads the keys that have due messages or a free slot, each joined with the messages that may get the slot.
+--   $1 topics
+--   $2 due messages to read per topic
+--   $3 free keys to read per topic
+--   $4 whether to read keys whose slot is taken, so that their other messages can be held
+--   $5 held messages to read per key
+--   $6 whether only first attempts count as due
+--   $7, $8 the position to start at
+--   $9 the time from which free keys are read
+--   $10 which of the topics are ordered
+--
+-- It adds the keys that are missing. An ordered one gets its head at once, and is returned as one row with that head and no
+-- place. A row with neither stands for a new key that needs more, and that the next statement sees.
 --
 -- Each key and message is looked up by itself: the planner expects one or two rows in each of these lists, and would
 -- otherwise join all of them with each other.
 with lane as materialized (
-    select asked.topic, asked.due_us, asked.id, asked.number - 1 as number
-    from unnest($1::text[], $7::bigint[], $8::uuid[]) with ordinality as asked (topic, due_us, id, number)
+    select asked.topic, asked.due_us, asked.id, asked.is_ordered, asked.number - 1 as number
+    from unnest($1::text[], $7::bigint[], $8::uuid[], $10::boolean[]) with ordinality as asked (topic, due_us, id, is_ordered, number)
 ),
 due as materialized (
     select
         {o.tenant}lane.number, k.place, k.version, o.topic, o.key, k.head, k.turns, k.free_at, k.failures, o.id, o.seq, o.state,
-        o.is_first
+        o.is_first, lane.is_ordered
     from lane
     cross join lateral (
         select {d.tenant}d.id, d.topic, d.key, d.seq, d.state, {is_first_attempt} as is_first
@@ -33,11 +41,37 @@ due as materialized (
     where o.key is not null
         and ($4 or k.head is null or k.free_at > 0)
 ),
+-- The head is locked, since it may have ended meanwhile. A message whose lease has expired may have to go before it.
+new_keys as materialized (
+    select
+        {due.tenant}due.topic,
+        due.key,
+        array_agg(due.id) as due_ids,
+        case when bool_and(due.is_ordered and due.state = 'pending') then (
+            select m.id
+            from {table} as m
+            where m.id = (
+                    select w.id
+                    from {table} as w
+                    where w.topic = due.topic
+                        and w.key = due.key
+                        and w.state in ('pending', 'held')
+                    order by w.seq, w.id
+                    limit 1
+                )
+                and m.state || '' = 'pending'
+            for update skip locked
+        ) end as head
+    from due
+    where due.place is null
+    group by {due.tenant}due.topic, due.key
+),
 -- The keys are added in one order: otherwise two relays that add the same keys could wait for each other in a circle.
 added as (
-    insert into {keys} ({tenant}topic, key)
-    select distinct {due.tenant}due.topic, due.key from due where due.place is null order by due.topic, due.key
+    insert into {keys} ({tenant}topic, key, head)
+    select {due.tenant}due.topic, due.key, due.head from new_keys as due order by due.topic, due.key
     on conflict do nothing
+    returning head
 ),
 asked as materialized (
     select due.number, due.place, due.version, due.topic, due.key, due.head, due.turns, due.free_at, due.failures
@@ -56,10 +90,11 @@ asked as materialized (
         limit $3
     ) as free
 ),
-told as (
+joined as (
     select due.number, due.place, due.version, due.head, due.turns, due.free_at, due.failures, due.id, due.seq, due.state, true as is_due,
         due.is_first
     from due
+    where due.place is not null
     union all
     select a.number, a.place, a.version, a.head, a.turns, a.free_at, a.failures, m.id, m.seq, m.state, m.available_at <= now(),
         m.is_first
@@ -87,20 +122,28 @@ told as (
             limit $5
         )
     ) as m on true
+    union all
+    select -1, null, null, added.head, null, null, null, null, null, null, null, null
+    from added
+    where added.head is not null
+    union all
+    select -1, null, null, null, null, null, null, null, null, null, null, null
+    from new_keys as n
+    where n.head is null or $4 and n.due_ids <> array[n.head]
 )
 select
-    told.number as lane,
-    coalesce(told.place, '') as place,
-    coalesce(told.version, '') as version,
-    told.head::text as head,
-    array_to_json(coalesce(told.turns, '{}'))::text as turns,
-    -- 1 means that the key rests.
-    coalesce(told.free_at, 0)::bigint as free_at,
+    joined.number as lane,
+    coalesce(joined.place, '') as place,
+    coalesce(joined.version, '') as version,
+    joined.head::text as head,
+    array_to_json(coalesce(joined.turns, '{}'))::text as turns,
+    -- 1 means that the key is paused.
+    coalesce(joined.free_at, 0)::bigint as free_at,
     0::bigint as now,
-    coalesce(told.failures, 0)::bigint as failures,
-    told.id::text as id,
-    told.seq,
-    told.state,
-    told.is_due,
-    told.is_first
-from told
+    coalesce(joined.failures, 0)::bigint as failures,
+    joined.id::text as id,
+    joined.seq,
+    joined.state,
+    joined.is_due,
+    joined.is_first
+from joined

@@ -1,19 +1,29 @@
--- Writes the transitions of messages whose lease is still held and returns them: $1 ids, $2 lease ids, $3 states (or
--- 'deleted'), $4 milliseconds until due again, $5 reasons, $6 errors, $7 entries of the history, $8 which of them free
--- their key, $9 milliseconds that their keys rest, $10 causes of the rests, $11 calls in a row of the key that its
--- target has failed (null: unchanged), $12 which of them are of an ordered topic, $13 which are releases: their
--- attempt is not spent, and lapses stay.
+-- Writes the transitions of messages whose lease is still held. It returns those leases, and the successors that it claims.
+--   $1 IDs
+--   $2 lease IDs
+--   $3 to $6 as in pass_slot.sql
+--   $7 entries of the history
+--   $8 states, or 'deleted'
+--   $9 milliseconds until they are due again
+--   $10 reasons
+--   $11 errors
+--   $12 which of them free their key's slot
+--   $13 milliseconds for which their keys are paused
+--   $14 causes of the pauses
+--   $15 the consecutive failures of their keys' targets, or null if unchanged
+--   $16 which of them are of an ordered topic
+--   $17 which are releases: their attempt is not counted, and their lease expiries stay
 -- The results of several messages of one key are added up first, since an update changes a row only once.
-with settled as (
+with results as (
     select *
     from unnest(
-        $1::uuid[], $2::uuid[], $3::text[], $4::bigint[], $5::text[], $6::text[], $7::text[], $8::boolean[], $9::bigint[],
-        $10::text[], $11::bigint[], $12::boolean[], $13::boolean[]
-    ) as s (id, lease_id, state, after_ms, reason, error, entry, frees, rest_ms, cause, failures, in_order, is_release)
+        $1::uuid[], $2::uuid[], $7::text[], $8::text[], $9::bigint[], $10::text[], $11::text[], $12::boolean[], $13::bigint[],
+        $14::text[], $15::bigint[], $16::boolean[], $17::boolean[]
+    ) as s (id, lease_id, entry, state, after_ms, reason, error, frees, rest_ms, cause, failures, in_order, is_release)
 ),
 deleted as (
     delete from {table} as m
-    using settled as s
+    using results as s
     where s.state = 'deleted'
         and m.id = any ($1::uuid[])
         and m.id = s.id
@@ -33,7 +43,7 @@ updated as (
         delivered_at = case when s.state = 'delivered' then now() end,
         dead_at = case when s.state = 'dead' then now() end,
         history = {next_history}
-    from settled as s
+    from results as s
     where s.state <> 'deleted'
         and m.id = any ($1::uuid[])
         and m.id = s.id
@@ -41,7 +51,7 @@ updated as (
         and m.state || '' = 'processing'
     returning s.id, s.lease_id, s.frees, s.rest_ms, s.cause, s.failures, s.in_order, m.topic, m.key
 ),
-told as (
+settled as (
     select * from deleted
     union all
     select * from updated
@@ -56,7 +66,7 @@ of_key as (
         (array_agg(t.cause order by t.rest_ms desc))[1] as rest_cause,
         case when min(t.failures) = 0 then 0 else max(t.failures) end as failed,
         array_agg(t.id) filter (where t.frees and t.in_order) as in_order
-    from told as t
+    from settled as t
     where t.key is not null
         and (t.frees or t.rest_ms > 0 or t.failures is not null)
     group by t.topic, t.key
@@ -67,19 +77,19 @@ locked as materialized (
     select k.*, o.ids, o.ended, o.rest_ms, o.rest_cause, o.failed, o.in_order
     from (select * from of_key order by of_key.topic, of_key.key) as o
     cross join lateral (
-        select {l.tenant}l.topic, l.key, l.head, l.turns, l.free_at, l.cause, l.failures
+        select {l.tenant}l.ctid as place, l.topic, l.key, l.head, l.turns, l.free_at, l.cause, l.failures
         {key_of}
         for no key update of l
     ) as k
     where k.head = any (o.ids) or k.turns && o.ids
 ),
 {pass_slot},
-noted as (
+updated_keys as (
     insert into {keys} as k ({tenant}topic, key, head, turns, free_at, cause, failures)
     select
         {l.tenant}l.topic,
         l.key,
-        case when l.head = any (l.ended) or l.turns && l.ended then t.first else l.head end,
+        case when l.head = any (l.ended) or l.turns && l.ended then p.head else l.head end,
         case
             when l.turns && l.ended then array(select o.id from unnest(l.turns) as o (id) where o.id <> all (l.ended))
             else l.turns
@@ -87,7 +97,7 @@ noted as (
         case
             -- free_at stays the same if the next message goes on: a change of an indexed column would keep the update
             -- from staying in its page.
-            when t.first is not null then l.free_at
+            when p.head is not null then l.free_at
             when l.rest_ms > 0 or l.head = any (l.ended) or l.turns && l.ended
                 then greatest(l.free_at, now() + l.rest_ms * interval '1 millisecond')
             else l.free_at
@@ -99,7 +109,8 @@ noted as (
         end,
         case when l.failed > 0 then greatest(l.failures, l.failed) else coalesce(l.failed, l.failures) end
     from locked as l
-    left join turn as t on t.topic = l.topic and t.key = l.key
+    left join promoted as p on p.topic = l.topic and p.key = l.key
+    where l.place not in (select place from removed_keys)
     on conflict (topic, key{and_tenant}) do update
     set head = excluded.head,
         turns = excluded.turns,
@@ -107,6 +118,6 @@ noted as (
         cause = excluded.cause,
         failures = excluded.failures
 )
-select id, lease_id from deleted
-union all
-select id, lease_id from updated
+select successors.*, settled.id as settled_id, settled.lease_id as settled_lease_id
+from settled
+full join successors on false

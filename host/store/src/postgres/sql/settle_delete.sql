@@ -1,8 +1,11 @@
--- Deletes delivered messages whose lease is still held and returns them: $1 ids, $2 lease ids, $3 which of them are of
--- an ordered topic. The statement is the part of settle.sql for a batch that only deletes, and in which no key rests.
+-- The part of settle.sql for a batch that only deletes, and pauses no key. It returns the same.
+--   $1 IDs
+--   $2 lease IDs
+--   $3 to $6 as in pass_slot.sql
+--   $7 which of them are of an ordered topic
 with deleted as (
     delete from {table} as m
-    using unnest($1::uuid[], $2::uuid[], $3::boolean[]) as s (id, lease_id, in_order)
+    using unnest($1::uuid[], $2::uuid[], $7::boolean[]) as s (id, lease_id, in_order)
     where m.id = any ($1::uuid[])
         and m.id = s.id
         and m.lease_id = s.lease_id
@@ -21,29 +24,32 @@ locked as materialized (
     select k.*, o.ids, o.in_order, 0 as rest_ms
     from (select * from of_key order by of_key.topic, of_key.key) as o
     cross join lateral (
-        select {l.tenant}l.topic, l.key, l.head, l.turns, l.free_at
+        select {l.tenant}l.ctid as place, l.topic, l.key, l.head, l.turns, l.free_at
         {key_of}
         for no key update of l
     ) as k
     where k.head = any (o.ids) or k.turns && o.ids
 ),
 {pass_slot},
-freed as (
+updated_keys as (
     insert into {keys} as k ({tenant}topic, key, head, turns, free_at)
     select
         {l.tenant}l.topic,
         l.key,
-        t.first,
+        p.head,
         case when l.turns && l.ids then array(select o.id from unnest(l.turns) as o (id) where o.id <> all (l.ids)) else l.turns end,
         -- free_at stays the same if the key is not free: a change of an indexed column would keep the update from
         -- staying in its page.
-        case when t.first is null then greatest(l.free_at, now()) else l.free_at end
+        case when p.head is null then greatest(l.free_at, now()) else l.free_at end
     from locked as l
-    left join turn as t on t.topic = l.topic and t.key = l.key
+    left join promoted as p on p.topic = l.topic and p.key = l.key
+    where l.place not in (select place from removed_keys)
     on conflict (topic, key{and_tenant}) do update
     set head = excluded.head,
         turns = excluded.turns,
         free_at = excluded.free_at,
         failures = 0
 )
-select id, lease_id from deleted
+select successors.*, deleted.id as settled_id, deleted.lease_id as settled_lease_id
+from deleted
+full join successors on false

@@ -1,5 +1,5 @@
--- Writes whose turn it is and answers how many keys it changed: $1 keys as JSON, decided from the rows of
--- read_turns.sql.
+-- Writes which messages have the keys' slots, and returns how many keys it changed.
+--   $1 the keys as JSON, decided from the rows of read_turns.sql
 --
 -- Keys that were written since then are left for the next call, and so are locked rows: a statement that never waits
 -- for a lock cannot be part of a deadlock. If a message that was to get its turn is locked, its key gets no head, and a
@@ -40,7 +40,7 @@ behind as materialized (
     for update skip locked
 ),
 -- A message that gets its turn is due from now, so keys take turns with each other.
-let_go as (
+made_pending as (
     update {table} as m
     set state = 'pending', available_at = greatest(m.available_at, now())
     where m.id = any (array(select g.id from given as g where g.state = 'held'))
@@ -62,7 +62,7 @@ outcome as materialized (
             and (l.cause is not distinct from 'locked' or l.free_at < now() - interval '1 second') as is_paused
     from locked as l
 ),
-noted as (
+updated_keys as (
     update {keys} as k
     set head = case when l.is_complete then l.head end,
         turns = array(select t.id from unnest(l.turns) as t (id) where t.id <> all (l.given) or t.id in (select g.id from given as g)),
@@ -74,7 +74,7 @@ noted as (
     where k.ctid = l.place
         and not l.is_over
 ),
-gone as (
+removed_keys as (
     delete from {keys} as k
     where k.ctid = any (array(select l.place from locked as l where l.is_over))
 )

@@ -3,7 +3,8 @@
 -- lane come as a JSON array, which is then taken apart.
 with clock (now) as materialized (select {now})
 update {table} as m
-{lease}
+{lease},
+    lease_id = lower(hex(randomblob(16)))
 where m.rowid in (
     select due.value
     from json_each(?1) as lane,

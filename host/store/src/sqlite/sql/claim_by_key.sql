@@ -5,7 +5,8 @@
 -- in vain until they are held.
 with clock (now) as materialized (select {now})
 update {table} as m
-{lease}
+{lease},
+    lease_id = lower(hex(randomblob(16)))
 where m.id in (
     select due.value
     from json_each(?1) as lane,

@@ -1,0 +1,11 @@
+-- Undoes the claim of a settle whose response was lost.
+--   $1 topics
+--   $2 the lease ID
+--   $3 the lease in milliseconds
+update {table} as m
+set state = 'pending', attempts = greatest(m.attempts - 1, 0), available_at = now(), lease_id = null
+where m.topic = any ($1::text[])
+    and m.state = 'processing'
+    and m.available_at > now()
+    and m.available_at <= now() + $3 * interval '1 millisecond'
+    and m.lease_id = $2

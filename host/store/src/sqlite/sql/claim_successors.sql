@@ -1,0 +1,25 @@
+-- Leases and returns the successors among the messages that a settle has given a slot (successors.rs).
+--   ?1 their IDs as JSON
+--   ?2 the topics in which it claims, as JSON
+--   ?3 the lease in milliseconds
+--   ?4 the largest payload
+--   ?5 the lease ID
+with clock (now) as materialized (select {now})
+update {table} as m
+{lease},
+    lease_id = ?5
+where m.rowid in (
+    select o.rowid
+    from json_each(?1) as promoted
+    cross join {table} as o
+    where o.id = promoted.value
+        and +o.topic in (select value from json_each(?2))
+        and +o.state = 'pending'
+        and o.available_at <= (select now from clock)
+        and o.lapses = 0
+        and {is_first_attempt}
+        and not exists (select 1 from {control} as c where c.topic = o.topic and c.key = '' and c.paused_at is not null)
+        and {not_cancelled}
+)
+returning
+    {claimed}

@@ -1,0 +1,191 @@
+//! Ordered keys with a backlog, whose next messages are claimed by the settles. Each statement takes 2 ms.
+
+use std::collections::HashMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use outboxd_base::handler::{CallControl, Handled, Handler, Handlers, Route, adapt};
+use outboxd_core::{Admission, Claim, MessageId, OnDead, Order, Outcome, Rate, RetryPolicy};
+use outboxd_relay::delivery::{Relay, RelayOptions, Stopped};
+use outboxd_store::{MemoryMessage, OutboxAdmin};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use crate::assembly::{dispatcher, new_project};
+use crate::database::Database;
+use crate::faults::Dice;
+
+const TOPIC: &str = "orders";
+const MS: Duration = Duration::from_millis(1);
+
+#[derive(Clone)]
+struct Plugin {
+    concurrency: usize,
+    rate: Option<Rate>,
+    /// The key, the ID and the start of each call.
+    calls: Arc<Mutex<Vec<(String, MessageId, Instant)>>>,
+}
+
+impl Handlers for Plugin {
+    fn route(&self, topic: &str) -> Option<Route> {
+        Some(Route {
+            plugin: topic.into(),
+            handler: Arc::new(self.clone()),
+            policy: Arc::new(RetryPolicy::default()),
+            concurrency: self.concurrency,
+            batch: None,
+            order: Order::ByKey { on_dead: OnDead::Block },
+            spacing: Duration::ZERO,
+            rate: self.rate,
+            admission: Admission::Open,
+        })
+    }
+
+    fn plugins(&self) -> usize {
+        1
+    }
+}
+
+#[async_trait]
+impl Handler for Plugin {
+    async fn handle(&self, claim: &Arc<Claim>, _: CallControl) -> Handled {
+        let key = claim.message.key.clone().expect("a key");
+        self.calls.lock().unwrap().push((key, claim.message.id, Instant::now()));
+        sleep(MS).await;
+        Handled::new(Outcome::Success)
+    }
+}
+
+struct Outbox {
+    database: Arc<Database>,
+    plugin: Plugin,
+    published: HashMap<String, Vec<MessageId>>,
+}
+
+impl Outbox {
+    fn with_backlog(keys: usize, per_key: usize) -> Outbox {
+        let database = Arc::new(Database::default());
+        database.latency_ms.store(1, Relaxed);
+        let plugin = Plugin { concurrency: 16, rate: None, calls: Arc::default() };
+        let mut outbox = Outbox { database, plugin, published: HashMap::new() };
+        (0..keys * per_key).for_each(|n| outbox.publish(&(n % keys).to_string()));
+        outbox
+    }
+
+    fn publish(&mut self, key: &str) {
+        let message = MemoryMessage { topic: TOPIC.into(), key: Some(key.into()), ..MemoryMessage::default() };
+        let id = self.database.store.put(MemoryMessage { payload: b"{}".to_vec(), ..message });
+        self.published.entry(key.into()).or_default().push(id);
+    }
+
+    fn relay(&self, options: &RelayOptions) -> Relay {
+        dispatcher(adapt(Arc::new(self.plugin.clone())), options, &Dice::new(1)).relay(self.database.clone(), None)
+    }
+
+    fn start_relay(&self) {
+        let relay = self.relay(&new_project());
+        tokio::spawn(async move { relay.run(CancellationToken::new()).await });
+    }
+
+    fn calls(&self) -> usize {
+        self.plugin.calls.lock().unwrap().len()
+    }
+
+    async fn assert_each_arrives_once_in_order(&self, within: Duration) {
+        let deadline = Instant::now() + within;
+        while self.calls() < self.published.values().map(Vec::len).sum() && Instant::now() < deadline {
+            sleep(MS).await;
+        }
+        let mut called: HashMap<String, Vec<MessageId>> = HashMap::new();
+        for (key, id, _) in self.plugin.calls.lock().unwrap().iter() {
+            called.entry(key.clone()).or_default().push(*id);
+        }
+        assert!(called == self.published, "{} calls within {within:?}", self.calls());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_key_takes_about_one_statement_per_message() {
+    for (keys, relays, statements_max) in [(1, 1, 1.25), (10, 1, 0.3), (1, 3, 1.4)] {
+        let outbox = Outbox::with_backlog(keys, 200);
+        (0..relays).for_each(|_| outbox.start_relay());
+
+        outbox.assert_each_arrives_once_in_order(200 * 5 * MS).await;
+
+        let per_message = outbox.database.statements.load(Relaxed) as f64 / outbox.calls() as f64;
+        assert!(per_message <= statements_max, "{keys} keys, {relays} relays: {per_message} statements per message");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_keys_do_not_keep_the_slots_from_a_new_key() {
+    for slots in [1, 2, 16] {
+        let mut outbox = Outbox::with_backlog(slots, 100);
+        outbox.plugin.concurrency = slots;
+        outbox.start_relay();
+        sleep(100 * MS).await;
+        let published_at = Instant::now();
+
+        outbox.publish("new");
+        sleep(30 * MS).await;
+
+        let calls = outbox.plugin.calls.lock().unwrap();
+        assert!(calls.iter().any(|(key, ..)| key == "new"), "{slots} slots");
+        assert!(calls.iter().any(|(key, _, at)| key != "new" && *at > published_at), "the backlog has ended");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rate_limit_holds_for_a_busy_key() {
+    let mut outbox = Outbox::with_backlog(1, 100);
+    outbox.plugin.rate = Rate::per_second(10.0);
+    outbox.start_relay();
+
+    sleep(5000 * MS).await;
+
+    assert!((50..=61).contains(&outbox.calls()), "{} calls", outbox.calls());
+    assert_eq!(outbox.database.released.load(Relaxed), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_response_does_not_stall_the_key_until_the_lease_expires() {
+    let outbox = Outbox::with_backlog(1, 20);
+    outbox.database.loses_successors.store(true, Relaxed);
+    outbox.start_relay();
+
+    outbox.assert_each_arrives_once_in_order(RelayOptions::default().lease / 10).await;
+
+    assert!(!outbox.database.loses_successors.load(Relaxed), "no response was lost");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_stops_a_busy_key_and_leaves_no_lease() {
+    for stop_after_ms in 50..56 {
+        let outbox = Outbox::with_backlog(1, 100);
+        let (relay, shutdown) = (outbox.relay(&new_project()), CancellationToken::new());
+        let stop = async {
+            sleep(stop_after_ms * MS).await;
+            shutdown.cancel();
+            outbox.calls()
+        };
+
+        let (stopped, calls_before) = tokio::join!(relay.run(shutdown.clone()), stop);
+
+        assert_eq!(stopped, Stopped::Drained);
+        assert!(outbox.calls() <= calls_before + 1, "calls started after the shutdown");
+        assert_eq!(outbox.database.store.stats().await.unwrap()[0].processing, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_run_delivers_a_busy_key_to_its_end() {
+    let outbox = Outbox::with_backlog(2, 100);
+    let started = Instant::now();
+
+    outbox.relay(&new_project()).run_once(CancellationToken::new()).await.unwrap();
+
+    outbox.assert_each_arrives_once_in_order(Duration::ZERO).await;
+    assert!(started.elapsed() < 100 * 6 * MS, "{:?}", started.elapsed());
+}

@@ -1,0 +1,132 @@
+//! A memory store whose statements take time, are counted, and can be made to hang.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use outboxd_core::failure::Position;
+use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
+use outboxd_store::{ClaimTerms, Due, MemoryMessage, MemoryStore, OutboxEndpoints, SleeperPage, StoreError, Wake};
+use tokio::time::sleep;
+
+#[derive(Default)]
+pub struct Database {
+    pub store: MemoryStore,
+    /// The time that a statement takes beyond a millisecond.
+    pub latency_ms: AtomicU64,
+    pub claims_hang: AtomicBool,
+    pub settles_hang: AtomicBool,
+    /// Loses the response of the next settle that claims a message.
+    pub loses_successors: AtomicBool,
+    pub statements: AtomicU64,
+    pub claims: AtomicU64,
+    pub released: AtomicU64,
+}
+
+impl Database {
+    pub fn publish(&self, topic: &str, count: usize) {
+        for _ in 0..count {
+            self.store.put(MemoryMessage { topic: topic.into(), payload: b"{}".to_vec(), ..MemoryMessage::default() });
+        }
+    }
+
+    async fn statement(&self, hangs: Option<&AtomicBool>) {
+        self.statements.fetch_add(1, Relaxed);
+        sleep(Duration::from_millis(1 + self.latency_ms.load(Relaxed))).await;
+        while hangs.is_some_and(|hangs| hangs.load(Relaxed)) {
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+}
+
+#[async_trait]
+impl DeliveryStore for Database {
+    async fn due_topics(&self) -> Result<Due, StoreError> {
+        self.statement(None).await;
+        self.store.due_topics().await
+    }
+
+    async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
+        self.claims.fetch_add(1, Relaxed);
+        self.statement(Some(&self.claims_hang)).await;
+        self.store.claim(lanes, terms).await
+    }
+
+    async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
+        self.statement(None).await;
+        self.store.renew(held, lease).await
+    }
+
+    async fn release_successors(&self, successors: &Successors) -> Result<u64, StoreError> {
+        self.store.release_successors(successors).await
+    }
+
+    async fn settle(
+        &self,
+        settlements: &[Settlement],
+        notes: &Notes,
+        successors: Option<&Successors>,
+    ) -> Result<Settled, StoreError> {
+        self.statement(Some(&self.settles_hang)).await;
+        let settled = self.store.settle(settlements, notes, successors).await?;
+        match !settled.successors.is_empty() && self.loses_successors.swap(false, Relaxed) {
+            true => Err(StoreError::Unavailable("the connection was lost".into())),
+            false => Ok(settled),
+        }
+    }
+
+    async fn release(&self, released: &[Settlement], notes: &Notes) -> Result<Vec<LeaseStatus>, StoreError> {
+        self.released.fetch_add(released.len() as u64, Relaxed);
+        self.statement(Some(&self.settles_hang)).await;
+        self.store.release(released, notes).await
+    }
+
+    async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
+        self.store.save(held, checkpoint).await
+    }
+
+    async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
+        self.store.saved(held).await
+    }
+
+    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
+        self.statement(None).await;
+        self.store.live_topics().await
+    }
+
+    async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
+        self.statement(None).await;
+        self.store.waiting(kind, page).await
+    }
+
+    async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError> {
+        self.statement(None).await;
+        self.store.wake(topic, messages).await
+    }
+
+    fn can_wake(&self) -> bool {
+        self.store.can_wake()
+    }
+
+    async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+        self.statement(None).await;
+        self.store.cancelled(ids).await
+    }
+
+    fn endpoints(&self) -> Option<&dyn OutboxEndpoints> {
+        self.store.endpoints()
+    }
+
+    async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
+        self.store.missing_insert().await
+    }
+
+    async fn wait_for_work(&self, at_most: Duration) -> Wake {
+        self.store.wait_for_work(at_most).await
+    }
+
+    fn watches(&self) -> bool {
+        true
+    }
+}

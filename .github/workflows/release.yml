@@ -67,7 +67,7 @@ jobs:
         run: rustup toolchain install --no-self-update
       - name: Install the tools that check the Debian package
         if: runner.os == 'Linux'
-        run: sudo tests/apt lintian binutils
+        run: sudo tests/scripts/apt lintian binutils
       - name: Build, run the demo, make the packages and deliver a message with each
         run: host/packaging/release dist ${{ matrix.platform }}
       # Artifacts lose the executable bit, so only packages travel.

@@ -66,4 +66,4 @@ jobs:
         with:
           init-shell: none
       - run: rustup toolchain install --no-self-update
-      - run: tests/supply-chain advisories
+      - run: tests/scripts/supply-chain advisories

@@ -15,7 +15,7 @@ use outboxd_test_support::stage::{Stage, cache};
 
 fn check_docs(root: &Path) -> Output {
     let mut python = Command::new(program("python3", "python3"));
-    python.arg(repository().join("tests/check-docs")).arg(root).output().expect("Python runs")
+    python.arg(repository().join("tests/scripts/check-docs")).arg(root).output().expect("Python runs")
 }
 
 #[test]

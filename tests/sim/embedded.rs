@@ -1,5 +1,5 @@
 //! A program written against be50e690, which embeds a relay with its own handler and store wrapper. It catches the changed
-//! types that `tests/semver` misses, so never adapt it to a change.
+//! types that `tests/scripts/semver` misses, so never adapt it to a change.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

@@ -39,7 +39,7 @@ install_missing() {
         PATH="$PATH:/usr/sbin" type -P "${pair%=*}" >/dev/null || compgen -G "/${pair%=*}" >/dev/null || missing+=" ${pair#*=}"
     done
     # shellcheck disable=SC2086 # One word for each package.
-    [ -z "$missing" ] || [ "$(id -u)" != 0 ] || ! type -P apt-get >/dev/null || tests/apt $missing
+    [ -z "$missing" ] || [ "$(id -u)" != 0 ] || ! type -P apt-get >/dev/null || tests/scripts/apt $missing
 }
 
 # check NAME COMMAND…: runs the command and records its duration. A failure does not stop the script.
@@ -64,13 +64,13 @@ tested() {
     awk -v status=$status -v report="$report" -f tests/support/results.awk "$log"
 }
 
-# with_tools 'NAME…' COMMAND…: runs the command, or skips it if tests/install-tools can't install these tools.
+# with_tools 'NAME…' COMMAND…: runs the command, or skips it if tests/scripts/install-tools can't install these tools.
 with_tools() {
     # shellcheck disable=SC2086 # One word for each tool.
-    if tests/install-tools $1; then
+    if tests/scripts/install-tools $1; then
         "${@:2}"
     else
-        echo "the tools of \`${*:2}\`: run \`tests/install-tools $1\` to see why they can't be installed" >>"$report/skipped"
+        echo "the tools of \`${*:2}\`: run \`tests/scripts/install-tools $1\` to see why they can't be installed" >>"$report/skipped"
     fi
 }
 

@@ -5,11 +5,11 @@ use std::process::Command;
 
 use crate::skip;
 
-/// Returns the folder of the pinned tool `name`. `tests/install-tools` installs it if it is missing.
+/// Returns the folder of the pinned tool `name`. `tests/scripts/install-tools` installs it if it is missing.
 pub fn tool(name: &str) -> PathBuf {
-    let mut install = Command::new(crate::repository().join("tests/install-tools"));
+    let mut install = Command::new(crate::repository().join("tests/scripts/install-tools"));
     if !install.arg(name).output().is_ok_and(|output| output.status.success()) {
-        skip(&format!("{name}: run `tests/install-tools {name}` to see why it can't be installed"));
+        skip(&format!("{name}: run `tests/scripts/install-tools {name}` to see why it can't be installed"));
     }
     let tools = std::env::var_os("OUTBOXD_TOOLS").map(PathBuf::from);
     let folder = tools.unwrap_or_else(|| std::env::home_dir().unwrap_or_default().join(".cache/outboxd/tools"));

@@ -17,8 +17,11 @@ use uuid::Uuid;
 
 use outboxd_test_support::stage::{Stage, cache};
 
-fn plugins() -> PathBuf {
-    outboxd_test_support::repository().join("plugins")
+/// The folder of a built-in or an example plugin.
+fn folder(name: &str) -> PathBuf {
+    let plugins = outboxd_test_support::repository().join("plugins");
+    let builtin = plugins.join("builtin").join(name);
+    if builtin.is_dir() { builtin } else { plugins.join("examples").join(name) }
 }
 
 /// Loads a plugin with its manifest and golden messages, and answers why it was refused. It is then compiled for the
@@ -27,7 +30,7 @@ fn loads(name: &str, component: &Path, secrets: &[(&str, &str)]) -> Result<(), S
     // The next test of the same plugin uses the compiled one too.
     static COMPILING: Mutex<()> = Mutex::new(());
     let _turn = COMPILING.lock().unwrap_or_else(PoisonError::into_inner);
-    let source = plugins().join(name);
+    let source = folder(name);
     let dir = tempfile::TempDir::new().expect("a temporary folder");
     let place = |file: &str| dir.path().join(file);
     std::fs::copy(component, place(&format!("{name}.wasm"))).expect("the component is copied");
@@ -108,7 +111,7 @@ fn slack() {
     receiver.script([Answer::status(500).body("rollup_error"), Answer::status(200).body("ok")]);
     let stage = Stage::sqlite();
     stage.configure("[secrets]\nSLACK_URL = { env = \"SLACK_URL\" }");
-    let manifest = std::fs::read_to_string(plugins().join("slack/slack.toml")).expect("a manifest");
+    let manifest = std::fs::read_to_string(folder("slack").join("slack.toml")).expect("a manifest");
     stage.install("slack", &component, &manifest.replace("https://hooks.slack.com", &receiver.url("")));
     let id = stage.publish("alerts.disk", r#"{"title": "disk full", "detail": {"host": "db-1"}}"#);
     let _relay = stage.relay_in(&[("SLACK_URL", &receiver.url("/services/T000/B000/XXXX"))]);
@@ -203,7 +206,7 @@ fn elasticsearch() {
     receiver.script([Answer::status(503), Answer::status(201).body(r#"{"result": "created"}"#)]);
     let stage = Stage::sqlite();
     stage.configure("[secrets]\nSEARCH_KEY = { env = \"SEARCH_KEY\" }");
-    let manifest = include_str!("../../plugins/elasticsearch/elasticsearch.toml");
+    let manifest = include_str!("../../plugins/examples/elasticsearch/elasticsearch.toml");
     stage.install("elasticsearch", &component, &manifest.replace("https://search.example.com:9200", &receiver.url("")));
     let id = stage.publish("events.Order", r#"{"order": 7}"#);
     let _relay = stage.relay_in(&[("SEARCH_KEY", "a2V5")]);
@@ -225,7 +228,7 @@ fn email() {
     receiver.script([Answer::status(500).body("internal_server_error"), Answer::status(200).body(r#"{"id": "7"}"#)]);
     let stage = Stage::sqlite();
     stage.configure("[secrets]\nRESEND_KEY = { env = \"RESEND_KEY\" }");
-    let manifest = std::fs::read_to_string(plugins().join("email/email.toml")).expect("a manifest");
+    let manifest = std::fs::read_to_string(folder("email").join("email.toml")).expect("a manifest");
     let manifest = manifest.replace("https://api.resend.com", &receiver.url(""));
     stage.install("email", &component, &format!("{manifest}url = \"{}\"\n", receiver.url("/emails")));
     let id = stage.publish("mail.welcome", r#"{"to": "ada@example.com", "subject": "Hello", "text": "Hello, Ada"}"#);

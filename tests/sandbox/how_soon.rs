@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 fn plugins() -> PathBuf {
-    outboxd_test_support::repository().join("plugins")
+    outboxd_test_support::repository().join("plugins/builtin")
 }
 
 /// Lays the plugin `source` of this repository under `name`, with its manifest and golden messages, for a topic of its

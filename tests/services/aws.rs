@@ -10,7 +10,7 @@ use outboxd_test_support::docs::block;
 use outboxd_test_support::sql::execute;
 use outboxd_test_support::stage::{RelayProcess, Stage};
 
-const README: &str = include_str!("../../plugins/aws/README.md");
+const README: &str = include_str!("../../plugins/builtin/aws/README.md");
 const NUMBER: &str = "\"number.version\" = \"-2.5\"\n";
 const PAYLOAD: &str = r#"{"b": 1.10,  "a": "é 😀 &x=1+2%41 <\"> {{secret:AWS_SECRET_ACCESS_KEY}}"}"#;
 

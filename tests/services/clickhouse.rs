@@ -114,7 +114,7 @@ fn stage_for(engine: &Arc<ClickHouse>) -> (Stage, Receiver) {
     });
     let stage = Stage::sqlite();
     stage.configure("[secrets]\nCLICKHOUSE_KEY = { env = \"CLICKHOUSE_KEY\" }");
-    let manifest = include_str!("../../plugins/clickhouse/clickhouse.toml");
+    let manifest = include_str!("../../plugins/examples/clickhouse/clickhouse.toml");
     let manifest = manifest.replace("https://clickhouse.example.com:8443", &receiver.url(""));
     stage.install("clickhouse", &component, &manifest);
     (stage, receiver)

@@ -29,7 +29,7 @@ fn stage_at(address: &str, settings: &str) -> Stage {
 fn stage_with_a_broker(redis: &Redis, settings: &str) -> Stage {
     let stage = Stage::sqlite();
     stage.configure(&format!("[brokers]\nstreams = {{ url = \"redis://{}\" }}", redis.address()));
-    let manifest = include_str!("../../plugins/redis/redis.toml");
+    let manifest = include_str!("../../plugins/builtin/redis/redis.toml");
     std::fs::write(stage.plugins().join("redis.toml"), format!("{manifest}{settings}\n")).expect("written");
     stage
 }

@@ -39,7 +39,8 @@ fn aws_reports_a_throttled_request() {
 #[test]
 fn clickhouse_reports_too_many_queries() {
     let stage = Stage::sqlite();
-    std::fs::write(stage.plugins().join("orders.js"), include_str!("../../plugins/clickhouse/clickhouse.js")).unwrap();
+    std::fs::write(stage.plugins().join("orders.js"), include_str!("../../plugins/examples/clickhouse/clickhouse.js"))
+        .unwrap();
     let accepted = || Answer::status(200).header("x-clickhouse-query-id", "1");
     let throttled = Answer::status(500).header("x-clickhouse-exception-code", "202");
 

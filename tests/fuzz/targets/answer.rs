@@ -6,10 +6,10 @@ use self::cluster::Redirect;
 use self::refusal::{Cause, Refusal};
 
 // The plugins' files are compiled here, since only code of this workspace guides the search.
-#[path = "../../../plugins/redis/src/cluster.rs"]
+#[path = "../../../plugins/builtin/redis/src/cluster.rs"]
 #[allow(dead_code)]
 mod cluster;
-#[path = "../../../plugins/aws/src/refusal.rs"]
+#[path = "../../../plugins/builtin/aws/src/refusal.rs"]
 mod refusal;
 
 /// The bytes are read as the start of an answer, as `Retry-After`, as an error of AWS and as an error of Redis.

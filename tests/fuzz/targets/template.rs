@@ -5,7 +5,7 @@ use self::placeholders::{Fields, Template};
 use crate::assert_readable;
 
 // The plugins' file is compiled here, since only code of this workspace guides the search.
-#[path = "../../../plugins/placeholders/src/lib.rs"]
+#[path = "../../../plugins/libraries/placeholders/src/lib.rs"]
 #[allow(dead_code)]
 mod placeholders;
 

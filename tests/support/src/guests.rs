@@ -28,21 +28,21 @@ pub fn guest(name: &str) -> PathBuf {
     file
 }
 
-/// The committed component of a built-in plugin. `tests/build-plugins --check` compares it with its source.
+/// The committed component of a built-in plugin. `plugins/build --check` compares it with its source.
 pub fn plugin(name: &str) -> PathBuf {
-    repository().join("plugins").join(name).with_extension("wasm")
+    repository().join("plugins/builtin").join(name).with_extension("wasm")
 }
 
-/// An example plugin in another language, which `tests/build-plugins` builds on first use.
+/// An example plugin in another language, which `plugins/build` builds on first use.
 pub fn example(name: &str) -> PathBuf {
     static BUILT: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
     let (mut built, folder) = (BUILT.lock().unwrap_or_else(PoisonError::into_inner), target_dir().join("examples"));
     if !built.contains(name) {
-        let mut command = Command::new(repository().join("tests/build-plugins"));
+        let mut command = Command::new(repository().join("plugins/build"));
         let output = command.env("OUTBOXD", binary()).arg("--into").arg(&folder).arg(name).output().expect("it runs");
         // The script has this exit code if it can't install a toolchain.
         if output.status.code() == Some(77) {
-            skip(&format!("the toolchain of plugins/{name}: run `tests/build-plugins {name}` to see what is missing"));
+            skip(&format!("the toolchain of the example {name}: run `plugins/build {name}` to see what is missing"));
         }
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         built.insert(name.into());

@@ -3,14 +3,14 @@
 use bytes::Bytes;
 use outboxd_base::toml_reader::plain_table;
 
-/// The built-in components by name. `tests/build-plugins` builds these files.
+/// The built-in components by name. `plugins/build` builds these files.
 static COMPONENTS: [(&str, &[u8]); 6] = [
-    ("builtin:aws", include_bytes!("../../../../plugins/aws.wasm")),
-    ("builtin:broker", include_bytes!("../../../../plugins/broker.wasm")),
-    ("builtin:print", include_bytes!("../../../../plugins/print.wasm")),
-    ("builtin:redis", include_bytes!("../../../../plugins/redis.wasm")),
-    ("builtin:smtp", include_bytes!("../../../../plugins/smtp.wasm")),
-    ("builtin:webhook", include_bytes!("../../../../plugins/webhook.wasm")),
+    ("builtin:aws", include_bytes!("../../../../plugins/builtin/aws.wasm")),
+    ("builtin:broker", include_bytes!("../../../../plugins/builtin/broker.wasm")),
+    ("builtin:print", include_bytes!("../../../../plugins/builtin/print.wasm")),
+    ("builtin:redis", include_bytes!("../../../../plugins/builtin/redis.wasm")),
+    ("builtin:smtp", include_bytes!("../../../../plugins/builtin/smtp.wasm")),
+    ("builtin:webhook", include_bytes!("../../../../plugins/builtin/webhook.wasm")),
 ];
 
 /// Returns the built-in component that the manifest names, or `None` if the manifest has no `component` key. If the
@@ -77,7 +77,7 @@ mod tests {
         assert_eq!(component_of("[settings]\ncomponent = \"builtin:print\""), None);
     }
 
-    /// Another version of Rust could lead past `plugins/lean/src/libc.rs`, and each call would be dearer.
+    /// Another version of Rust could lead past `plugins/libraries/lean/src/libc.rs`, and each call would be dearer.
     #[test]
     fn the_lean_plugins_import_no_streams() {
         for name in ["aws", "broker", "webhook"] {

@@ -1,0 +1,150 @@
+//! The glue: settings in, one request out, the verdict handed to the host.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use outboxd_lean as _;
+use outboxd_placeholders::Fields;
+
+use crate::answer::{Answer, Verdict, verdict};
+use crate::settings::Settings;
+use crate::signature::{Signatures, signed_content};
+
+wit_bindgen::generate!({ path: "../../../wit/v1", world: "plugin", generate_all });
+
+use exports::outboxd::plugin::handler::{Failure, Guest, Message};
+use outboxd::plugin::context;
+use outboxd::plugin::http::{HttpError, Request, send};
+use outboxd::plugin::messages::Retry;
+use outboxd::plugin::secrets::{SignError, ed25519, hmac_sha256};
+use wasi::config::store;
+
+/// How long the other messages of a key rest when the target asked for patience without a `Retry-After`. Milliseconds.
+const REST_MS: u64 = 5_000;
+
+struct Webhook;
+
+export!(Webhook);
+
+impl Guest for Webhook {
+    fn handle(message: Message) -> Result<(), Failure> {
+        let entries = store::get_all().map_err(|error| later(format!("settings cannot be read: {error:?}")))?;
+        // Wrong settings are the operator's to correct, and no reason to lose a message.
+        let settings = Settings::parse(entries).map_err(later)?;
+        let now = SystemTime::now();
+        let timestamp = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()).to_string();
+
+        let signatures = signatures(&message, &settings, &timestamp)?;
+        let request = Request {
+            method: settings.method().into(),
+            url: settings.url.url(&fields(&message)).map_err(Failure::Cancel)?,
+            headers: headers(&message, &settings, timestamp, &signatures)?,
+            body: message.payload,
+            timeout_ms: Some(settings.timeout_ms(context::deadline_ms())),
+        };
+        let response = send(&request).map_err(|error| later(no_response(error)))?;
+        if settings.accepted.contains(&response.status) {
+            return Ok(());
+        }
+
+        let answer = Answer { status: response.status, headers: &response.headers, body: &response.body };
+        let told = |reason: String| match signatures.hint(answer.status) {
+            Some(hint) => format!("{reason} ({hint})"),
+            None => reason,
+        };
+        match verdict(&answer, settings.on_4xx, now) {
+            Verdict::Delivered => Ok(()),
+            Verdict::Retry { reason, after_ms } => Err(Failure::Retry(Retry { reason: told(reason), after_ms })),
+            Verdict::Throttled { reason, after_ms } => {
+                context::pause_key(after_ms.unwrap_or(REST_MS));
+                Err(Failure::Retry(Retry { reason, after_ms }))
+            }
+            Verdict::Cancel(reason) => Err(Failure::Cancel(told(reason))),
+        }
+    }
+}
+
+fn fields(message: &Message) -> Fields<'_> {
+    Fields {
+        id: &message.id,
+        topic: &message.topic,
+        key: message.key.as_deref(),
+        headers: &message.headers,
+        outbox: context::outbox,
+    }
+}
+
+fn headers(
+    message: &Message,
+    settings: &Settings,
+    timestamp: String,
+    signatures: &Signatures,
+) -> Result<Vec<(String, String)>, Failure> {
+    let header = |name: &str, value: String| (name.to_string(), value);
+    let mut headers = vec![
+        header(
+            "content-type",
+            fields(message).content_type().map_err(Failure::Cancel)?.unwrap_or("application/json").into(),
+        ),
+        header("user-agent", concat!("outboxd-webhook/", env!("CARGO_PKG_VERSION")).into()),
+        header("idempotency-key", context::idempotency_key()),
+        header("webhook-id", message.id.clone()),
+        header("webhook-timestamp", timestamp),
+    ];
+    headers.extend(signatures.header().map(|signatures| header("webhook-signature", signatures)));
+    headers.extend(context::traceparent().map(|parent| header("traceparent", parent)));
+    for (name, value) in &settings.headers {
+        let value = value.header(&fields(message)).map_err(Failure::Cancel)?;
+        headers.retain(|(known, _)| known != name);
+        headers.push((name.clone(), value));
+    }
+    Ok(headers)
+}
+
+fn signatures(message: &Message, settings: &Settings, timestamp: &str) -> Result<Signatures, Failure> {
+    let mut signatures = Signatures::default();
+    if settings.secrets.is_empty() {
+        return Ok(signatures);
+    }
+    let content = signed_content(&message.id, timestamp, &message.payload);
+    for secret in &settings.secrets {
+        // The secret itself says of which kind it is: a private key is written `whsk_…`.
+        let signed = match hmac_sha256(secret, &content) {
+            Err(SignError::WrongKind) => ed25519(secret, &content).map(|signature| signatures.add_ed25519(&signature)),
+            mac => mac.map(|mac| {
+                let decoded = hmac_sha256(&["whsec_", secret].concat(), &content).ok();
+                signatures.add_hmac(secret, &mac, decoded.as_deref());
+            }),
+        };
+        signed.map_err(|error| later(not_signed(secret, error)))?;
+    }
+    Ok(signatures)
+}
+
+fn later(reason: String) -> Failure {
+    Failure::Retry(Retry { reason, after_ms: None })
+}
+
+fn not_signed(secret: &str, error: SignError) -> String {
+    match error {
+        SignError::Unavailable => {
+            format!(
+                "no secret {secret:?}: set it in [secrets] of outboxd.toml and grant it in [grants.secrets] of the manifest"
+            )
+        }
+        SignError::WrongKind => {
+            format!("secret {secret:?} is not a valid key: whsec_… and whsk_… are followed by base64")
+        }
+    }
+}
+
+fn no_response(error: HttpError) -> String {
+    match error {
+        HttpError::Denied(what) => format!("denied: {what}"),
+        HttpError::Dns => "no response: the host's name could not be resolved".into(),
+        HttpError::Connect => "no response: connection refused or unreachable".into(),
+        HttpError::Tls => "no response: the TLS handshake failed".into(),
+        HttpError::Timeout => "the request timed out".into(),
+        HttpError::TooLarge => "the response was too large".into(),
+        HttpError::Protocol(what) => format!("invalid response: {what}"),
+    }
+}

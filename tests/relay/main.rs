@@ -25,6 +25,7 @@ mod feature_pairs;
 mod first_minutes;
 mod fleet;
 mod follow_ups;
+mod guidance;
 mod health;
 mod hosted;
 mod json;

@@ -8,14 +8,12 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use super::migrate::MigrateArgs;
 use super::options::{Global, content_type, name_and_value};
 use super::plugin::PluginCommand;
+use super::{help, suggest};
 
 /// Delivers the messages in your database's outbox table to webhooks, brokers or your own sandboxed plugins.
 #[derive(Debug, Parser)]
 #[command(name = "outboxd", version, propagate_version = true, max_term_width = 100)]
-#[command(
-    after_help = "To get started, run \"outboxd init\" to create a project, \"outboxd demo\" to see outboxd at work, or \
-                  \"outboxd plugin new\" to write a plugin"
-)]
+#[command(after_help = "Run \"outboxd help COMMAND\" for a command's options. To get started, run \"outboxd init\".")]
 pub struct Cli {
     #[command(flatten)]
     pub global: Global,
@@ -25,12 +23,17 @@ pub struct Cli {
 
 /// Parses the command line, and exits with 2 if it is invalid. An empty environment variable counts as unset.
 pub fn parse() -> Cli {
-    let command = without_empty_variables(Cli::command());
+    let command = help::grouped(without_empty_variables(Cli::command()));
     command.try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)).unwrap_or_else(|error| exit(&error))
 }
 
 /// Prints help or a usage error. The error quotes an argument, which may be a URL with credentials.
 fn exit(error: &clap::Error) -> ! {
+    let args: Vec<_> = std::env::args_os().collect();
+    if let Some(line) = suggest::right_form(Cli::command(), &args, error) {
+        crate::process::logging::say_at("ERROR", &format!("outboxd: {line}"));
+        std::process::exit(error.exit_code());
+    }
     let text = error.to_string();
     let redacted = outboxd_base::redact::text_with_urls(&text);
     if !error.use_stderr() || redacted == text {
@@ -48,7 +51,7 @@ fn without_empty_variables(command: clap::Command) -> clap::Command {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Create a project with a configuration file, a sample plugin and the outbox table
+    /// Create a project with a configuration, a sample plugin and the outbox table
     Init(super::init::InitArgs),
     /// Run a relay, which delivers messages until it is stopped
     Run(RunArgs),
@@ -56,7 +59,7 @@ pub enum Command {
     Migrate(MigrateArgs),
     /// Publish messages manually, for testing and repairs
     Publish(PublishArgs),
-    /// Search, inspect, retry, repair or discard messages, or record one as a test case
+    /// Search, show, retry, repair or discard messages, or record one as a test case
     #[command(subcommand, aliases = ["message", "msg"])]
     Messages(super::messages::MessagesCommand),
     /// Search messages (short for "messages list")
@@ -73,13 +76,13 @@ pub enum Command {
     /// Count each topic's messages by state
     #[command(visible_alias = "status", alias = "topics")]
     Stats(StatsArgs),
-    /// Give dead letters a fresh set of attempts
+    /// Send dead letters again, with a fresh set of attempts
     ///
     /// To redrive a discarded message, pass its ID or --reason discarded. For pending messages, use "outboxd messages
     /// retry-now"
     #[command(visible_alias = "retry")]
     Redrive(super::act::RedriveArgs),
-    /// Send delivered messages again, under their IDs
+    /// Send messages that were already delivered again, under the same IDs
     ///
     /// A replay reaches back as far as retention does. A fanned-out message needs --subscriber or --endpoint. For dead
     /// letters, use "outboxd redrive"
@@ -112,7 +115,9 @@ pub enum Command {
     },
     /// Run a test HTTP server that prints each request
     Receive(super::receive::ReceiveArgs),
-    /// Print shell completions, for example: outboxd completions bash > /etc/bash_completion.d/outboxd
+    /// Print shell completions
+    ///
+    /// For example: outboxd completions bash > /etc/bash_completion.d/outboxd
     Completions {
         /// Shell to print completions for
         shell: clap_complete::Shell,
@@ -121,7 +126,7 @@ pub enum Command {
     Man,
     /// Check the database, host and configuration, and suggest fixes
     Doctor(DoctorArgs),
-    /// Run a sample shop, kill its relay and its receiver, and check that no message is lost
+    /// Run a sample shop, kill its relay and receiver, and check that nothing is lost
     ///
     /// The demo uses a temporary SQLite file, and ignores outboxd.toml and DATABASE_URL. With --database, it creates its
     /// own tables on that PostgreSQL or MySQL server and drops them afterwards

@@ -13,7 +13,7 @@ const HEADING: &str = "Filters (a message must match all)";
 pub struct Filters {
     /// Only messages in this state: pending, processing, held (queued behind its key), delivered or dead.
     /// Repeat to match any of several
-    #[arg(long, help_heading = HEADING)]
+    #[arg(long, value_parser = states, help_heading = HEADING)]
     pub state: Vec<String>,
     /// Only messages of this topic. Repeat to match any of several
     #[arg(long, help_heading = HEADING)]
@@ -68,6 +68,14 @@ impl Filters {
             ("until", self.until.as_slice()),
         ];
         values.into_iter().flat_map(|(name, values)| values.iter().map(move |value| (name, value))).collect()
+    }
+}
+
+/// Catches the most common guess at a state. The query rejects other unknown ones.
+fn states(list: &str) -> Result<String, &'static str> {
+    match list.split(',').any(|state| state.trim().eq_ignore_ascii_case("failed")) {
+        true => Err("use --failed for dead letters and messages that wait for a retry, or --state dead"),
+        false => Ok(list.into()),
     }
 }
 

@@ -42,7 +42,9 @@ pub enum MessagesCommand {
     /// Filters and --all select pending and held messages. Add --state dead to select dead letters instead. An ID can also
     /// name a message that is in flight
     Discard(Choice),
-    /// Make pending messages due now. For dead letters use "outboxd redrive"
+    /// Send pending messages now, instead of after their backoff or delay
+    ///
+    /// For dead letters, use "outboxd redrive"
     #[command(visible_alias = "retry")]
     RetryNow(Choice),
 }

@@ -11,6 +11,7 @@ mod environment;
 mod erase;
 mod failures;
 mod filters;
+mod help;
 mod init;
 mod keys;
 mod messages;
@@ -37,6 +38,7 @@ mod shell;
 mod show_endpoints;
 mod show_message;
 mod stats;
+mod suggest;
 mod topics;
 mod user;
 

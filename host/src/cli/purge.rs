@@ -27,7 +27,7 @@ pub async fn purge(global: &Global, args: PurgeArgs) -> anyhow::Result<()> {
         Some("dead") => (Finished::Dead, State::Dead),
         Some(other) => {
             return Err(WrongSettings::one(format!(
-                "--state {other:?}: only delivered and dead messages can be deleted"
+                "--state {other:?} is not supported; use --state delivered or --state dead"
             )));
         }
     };

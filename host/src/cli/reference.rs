@@ -5,6 +5,7 @@ use clap::{Arg, Command, CommandFactory as _};
 use outboxd_test_support::generated::assert_up_to_date;
 
 use super::args::Cli;
+use super::help::{GROUPS, find};
 
 const INTRODUCTION: &str = "\
 # Command line
@@ -83,6 +84,25 @@ fn section(path: &str, command: &Command) -> String {
     text
 }
 
+/// Lists the commands in the groups of `--help`. Subcommands that are in no group follow their parent.
+fn index(cli: &Command) -> String {
+    let is_grouped = |path: &str| GROUPS.iter().any(|(_, paths)| paths.contains(&path));
+    let mut text = String::new();
+    for (heading, paths) in GROUPS {
+        text += &format!("\n| {heading} | Description |\n|---|---|\n");
+        for path in paths {
+            let command = find(cli, path).expect(path);
+            let children = if *path == "plugins" { vec![] } else { commands(path, command) };
+            let ungrouped = children.into_iter().filter(|(path, _)| !is_grouped(path));
+            for (path, command) in [((*path).to_owned(), command)].into_iter().chain(ungrouped) {
+                let about = command.get_about().map(escape).unwrap_or_default();
+                text += &format!("| [`outboxd {path}`](#outboxd-{}) | {about} |\n", path.replace(' ', "-"));
+            }
+        }
+    }
+    text
+}
+
 #[test]
 fn the_cli_reference_is_up_to_date() {
     let mut cli = Cli::command();
@@ -90,11 +110,7 @@ fn the_cli_reference_is_up_to_date() {
     let commands = commands("outboxd", &cli);
     let (_, filtered) = commands.iter().find(|(_, command)| arguments(command).any(is_filter)).unwrap();
 
-    let mut page = format!("{INTRODUCTION}\n| Command | Description |\n|---|---|\n");
-    for (path, command) in &commands {
-        let about = command.get_about().map(escape).unwrap_or_default();
-        page += &format!("| [`{path}`](#{}) | {about} |\n", path.replace(' ', "-"));
-    }
+    let mut page = format!("{INTRODUCTION}{}", index(&cli));
     page += &format!("\n## Global options\n\n{OPTIONS}");
     page.extend(arguments(&cli).map(row));
     page += &format!("\n## Filters\n\nA message must match all filters.\n\n{OPTIONS}");

@@ -45,7 +45,7 @@ pub enum PluginCommand {
         #[arg(default_value = ".")]
         path: PathBuf,
     },
-    /// Check whether a relay would load a plugin, and show what it can reach and what it costs
+    /// Check that a relay would load a plugin, and show its grants and costs
     ///
     /// With a directory, it loads all plugins together and runs their test cases, as a relay does. That needs no database
     /// and no secrets, so you can run it in CI
@@ -56,16 +56,22 @@ pub enum PluginCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Run a plugin's test cases, NAME.tests/*.json. Each contains a message, the target's responses and the
-    /// expected outcome. Nothing is sent. Warns if an idempotency key changes on a retry
+    /// Run a plugin on its saved test cases, without sending anything
+    ///
+    /// Each file in NAME.tests/*.json contains a message, the target's responses and the expected outcome. Warns if an
+    /// idempotency key changes on a retry
     Test {
         /// Component or source file to test, or a directory of them
         path: PathBuf,
     },
-    /// Deliver one message or one batch with a plugin, without a database. Its requests are really sent
+    /// Run a plugin on a payload that you pass, and really send its requests
+    ///
+    /// This delivers one message or one batch, and needs no database
     Invoke(InvokeArgs),
-    /// Run a plugin on dead letters and print each outcome, or compare two versions. Nothing is sent without --live,
-    /// and the outbox is not changed
+    /// Run a plugin on messages from the outbox, without sending anything by default
+    ///
+    /// Prints the outcome for each dead letter, or compares two versions. Only --live sends requests, and the outbox is
+    /// never changed
     Try(Box<TryArgs>),
 }
 

@@ -11,6 +11,7 @@ mod dry_run;
 mod inputs;
 mod invoke;
 mod list;
+mod named;
 mod new;
 mod new_source;
 mod sdk;
@@ -35,6 +36,7 @@ use outboxd_plugin::{
 use outboxd_store::{Notify, Store, StoreOptions};
 
 pub async fn plugin(global: &Global, command: PluginCommand) -> anyhow::Result<()> {
+    named::check(global, &command)?;
     match command {
         PluginCommand::New { name, lang } => new::new(&name, lang),
         PluginCommand::Sdk { lang } => sdk::sdk(lang),

@@ -26,7 +26,7 @@ fn commands_the_api_and_the_admin_ui_accept_a_copys_stable_id(stage: Stage) {
     let row = stage.wait_until(&id, "dead")["id"].as_str().unwrap().to_owned();
 
     assert_ne!(row, id);
-    for path in ["/messages/", "/api/messages/", "/api/messages?id="] {
+    for path in ["/messages/", "/api/messages/", "/api/messages?id=", "/confirm/repair?id="] {
         wait_until(&admin, &format!("{path}{id}"), &row);
     }
     assert!(get(&admin, "/api/messages/00000000-0000-8000-8000-000000000000").starts_with("HTTP/1.1 404"));

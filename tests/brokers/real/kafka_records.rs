@@ -84,3 +84,22 @@ fn a_relay_warns_once_about_an_order_that_it_does_not_keep() {
         assert_eq!(warnings, expected, "{keys} {settings}: {log}");
     }
 }
+
+#[test]
+fn each_copy_of_a_batch_records_its_own_send_and_counts_for_the_order() {
+    let peer = Peer::start(Kafka);
+    peer.create("all");
+    let stage = Stage::sending_to(&peer.url(), "");
+    let subscriber = MANIFEST.replace("topics =", "subscribe =");
+    let keys = "ordered = true\nbatch = { count = 2, wait = '5s' }";
+    stage.manifest(&format!("{keys}\n{subscriber}destination = 'all'"));
+    let ids = ["created", "paid"].map(|topic| stage.publish_lines_of_key(topic, "7", &numbered(0..1)).remove(0));
+
+    let log = stage.outboxd(&["run", "--once"]).stderr;
+
+    for id in ids {
+        let copy = stage.show(stage.show(&id)["copies"][0]["id"].as_str().unwrap());
+        assert_eq!(copy["records"][0]["exchanges"].as_array().unwrap().len(), 1, "{copy}");
+    }
+    assert!(log.contains("order holds only within a topic"), "{log}");
+}

@@ -17,6 +17,7 @@ use crate::Admin;
 use crate::error::Problem;
 use crate::operations::actor::Person;
 use crate::operations::format::{sentence, short_id};
+use crate::operations::stable_ids::row_id;
 use crate::operations::{OperationError, repair};
 use crate::query::{Fields, parse_id};
 
@@ -45,6 +46,7 @@ pub async fn run(
 
 /// `rejected` is what the operator has typed, and what is wrong with it.
 async fn page(admin: &Admin, id: MessageId, rejected: Option<(&str, &str)>) -> Shown {
+    let id = row_id(&*admin.store, id).await?;
     let message = repair::dead_letter(&*admin.store, id).await.map_err(Problem::from)?;
     let warnings = repair::warnings(&*admin.store, id).await?;
     let summary = &message.summary;

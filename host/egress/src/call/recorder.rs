@@ -107,8 +107,10 @@ impl CallEgress {
         let Recorder { entries, omitted, .. } = std::mem::take(&mut *self.recorder.lock());
         let shared = Transcript { exchanges: Vec::with_capacity(entries.len()), exchanges_omitted: omitted };
         let mut transcripts = Transcripts { shared, own: BTreeMap::new() };
+        // A send names its message by the ID that the handler saw.
+        let mut row_ids = BTreeMap::new();
         if self.is_stored_with_several() {
-            transcripts.own = self.messages().map(|message| (message.id, Vec::new())).collect();
+            row_ids.extend(self.messages().map(|message| (message.shown_id(), message.id)));
         }
         for (step, entry) in entries {
             let (exchange, owner) = match entry {
@@ -121,7 +123,7 @@ impl CallEgress {
                 ),
                 Entry::Send(record) => (record.exchange(self.payload(), &self.redactor), record.owner),
             };
-            let own = owner.and_then(|id| transcripts.own.get_mut(&id));
+            let own = owner.and_then(|id| row_ids.get(&id)).map(|row| transcripts.own.entry(*row).or_default());
             own.unwrap_or(&mut transcripts.shared.exchanges).push(Exchange { step, ..exchange });
         }
         if self.is_stored_with_several() {

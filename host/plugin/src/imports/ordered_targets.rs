@@ -17,7 +17,7 @@ impl Call {
         for send in sends.iter().filter(|send| send.key.is_some()) {
             let source = common.or_else(|| {
                 let id: uuid::Uuid = send.id.as_ref()?.parse().ok()?;
-                self.messages().find(|message| message.id.0 == id)
+                self.messages().find(|message| message.shown_id().0 == id)
             });
             check.note(|| format!("the Kafka topic {:?} of broker {broker:?}", send.destination), source);
         }

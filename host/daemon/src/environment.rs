@@ -63,22 +63,22 @@ impl Tenants {
 
 /// Checks the stamp of one outbox.
 #[derive(Clone)]
-pub struct Guard {
+pub struct StampGuard {
     store: Arc<dyn OutboxAdmin>,
     environment: Option<String>,
     /// The outbox's name among its siblings.
     tenant: Option<(String, Tenants)>,
 }
 
-impl Guard {
-    pub fn new(store: Arc<dyn OutboxAdmin>, config: &Config) -> Guard {
-        Guard { store, environment: config.environment.clone(), tenant: None }
+impl StampGuard {
+    pub fn new(store: Arc<dyn OutboxAdmin>, config: &Config) -> StampGuard {
+        StampGuard { store, environment: config.environment.clone(), tenant: None }
     }
 
     /// Makes a discovered outbox without a stamp follow its siblings, if the relay has an environment.
-    pub fn among(self, tenants: &Tenants, outbox: &OutboxConfig) -> Guard {
+    pub fn among(self, tenants: &Tenants, outbox: &OutboxConfig) -> StampGuard {
         let has_siblings = outbox.discovered_as.is_some() && self.environment.is_some();
-        Guard { tenant: has_siblings.then(|| (outbox.name.clone(), tenants.clone())), ..self }
+        StampGuard { tenant: has_siblings.then(|| (outbox.name.clone(), tenants.clone())), ..self }
     }
 
     /// The outbox may not exist yet, so any other error is left to the migration.

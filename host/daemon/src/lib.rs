@@ -39,7 +39,7 @@ use tracing::info;
 
 use self::admin_server::{AdminServer, Tokens};
 use self::delivery::Delivery;
-use self::environment::Guard;
+use self::environment::StampGuard;
 use self::fleet::Supervisor;
 use self::outbox::OpenOutbox;
 use self::reload::{LoadSettings, Reload};
@@ -112,7 +112,7 @@ impl Daemon {
         let admin = server.as_ref().map(|server| server.sources(&config, &delivery, tokens.clone()));
         let (outboxes, router, sources) = match store {
             Some(store) => {
-                let guard = Guard::new(store.admin.clone(), &config);
+                let guard = StampGuard::new(store.admin.clone(), &config);
                 let outbox =
                     OpenOutbox::new(None, store, guard, &delivery.plugins, delivery.dispatcher.clone(), &config).await;
                 outbox.maintain(&tasks, retention.clone(), Gauges::Own);

@@ -11,7 +11,7 @@ use outboxd_core::connection::SeenAddresses;
 use outboxd_store::{Notify, OutboxAdmin, OutboxLimits, Store, StoreError, StoreOptions, StoredLimit};
 use tokio::sync::OnceCell;
 
-use crate::environment::Guard;
+use crate::environment::StampGuard;
 use crate::options::outbox_options;
 
 pub enum LimitStore {
@@ -52,7 +52,7 @@ impl NamedOutbox {
             outbox_options(&self.config, &self.outbox).map_err(|error| StoreError::Broken(format!("{error:#}")))?;
         let options = StoreOptions { notify: Notify::PollOnly, seen_addresses: self.databases.clone(), ..options };
         let store = Store::connect(&options).await?.admin;
-        Guard::new(store.clone(), &self.config).check_at_start().await?;
+        StampGuard::new(store.clone(), &self.config).check_at_start().await?;
         Ok(store)
     }
 }

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::delivery::Delivery;
-use super::environment::Guard;
+use super::environment::StampGuard;
 use super::loading::{Loading, RequiredPlugins};
 use super::open::open;
 use super::outbox::OpenOutbox;
@@ -36,7 +36,7 @@ pub async fn deliver_once(
     let mut delivery = Delivery::prepare(config, Some(&store), None, required)?;
     let tasks = Tasks::default();
     delivery.shared_limits(Some(&store), &tasks).apply(config, limits);
-    let guard = Guard::new(store.admin.clone(), config);
+    let guard = StampGuard::new(store.admin.clone(), config);
     let outbox = OpenOutbox::new(None, store, guard, &delivery.plugins, delivery.dispatcher.clone(), config).await;
     let (handlers, relay) = (delivery.handlers.clone(), outbox.relay(identity));
     let delivered = deliver_due(&outbox, &relay, &*handlers, &delivery.loading, |_| true, shutdown).await;

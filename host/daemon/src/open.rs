@@ -6,7 +6,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use crate::environment::Guard;
+use crate::environment::StampGuard;
 use outboxd_config::database_name::whole_name;
 use outboxd_config::{Config, MigrateMode};
 
@@ -14,11 +14,11 @@ use outboxd_config::{Config, MigrateMode};
 pub async fn open(config: &Config, options: &StoreOptions) -> Result<Store, StoreError> {
     if config.environment.is_some() {
         let before = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
-        Guard::new(before.admin, config).check_before_migrating().await?;
+        StampGuard::new(before.admin, config).check_before_migrating().await?;
     }
     prepare(config, options).await?;
     let store = Store::connect(options).await?;
-    Guard::new(store.admin.clone(), config).check_at_start().await?;
+    StampGuard::new(store.admin.clone(), config).check_at_start().await?;
     Ok(store)
 }
 

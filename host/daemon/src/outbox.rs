@@ -15,7 +15,7 @@ use outboxd_store::{OutboxAdmin, Store, StoreError};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::environment::Guard;
+use super::environment::StampGuard;
 use super::known_plugins::KnownPlugins;
 use super::plugin_store::StoreForPlugins;
 use super::tasks::Tasks;
@@ -34,7 +34,7 @@ pub struct OpenOutbox {
     poll_interval: Duration,
     /// `None` if the relay has no environment.
     pub known_plugins: Option<KnownPlugins>,
-    guard: Guard,
+    guard: StampGuard,
     errors: KeptErrors,
     _attached: Arc<AttachedOutbox>,
 }
@@ -44,7 +44,7 @@ impl OpenOutbox {
     pub async fn new(
         name: Option<&str>,
         store: Store,
-        guard: Guard,
+        guard: StampGuard,
         plugins: &Arc<PluginHost>,
         dispatcher: Arc<Dispatcher>,
         config: &Config,
@@ -171,7 +171,7 @@ impl OpenOutbox {
     }
 }
 
-async fn check_stamp(guard: Guard, recent: Arc<Recent>) -> Result<(), StoreError> {
+async fn check_stamp(guard: StampGuard, recent: Arc<Recent>) -> Result<(), StoreError> {
     let refusal = guard.refusal().await?;
     let why = refusal.as_ref().map(ToString::to_string);
     if *recent.refusal.environment.borrow() != why {
@@ -181,7 +181,7 @@ async fn check_stamp(guard: Guard, recent: Arc<Recent>) -> Result<(), StoreError
     refusal.map_or(Ok(()), Err)
 }
 
-async fn watch_stamp(guard: Guard, recent: Arc<Recent>, mut cadence: Cadence) {
+async fn watch_stamp(guard: StampGuard, recent: Arc<Recent>, mut cadence: Cadence) {
     loop {
         let is_own = recent.refusal.environment.borrow().is_none();
         if !cadence.next(STAMP_EVERY, is_own).await {

@@ -30,16 +30,16 @@ impl Effect {
     }
 }
 
-pub struct Guard<'a> {
+pub struct ChangeGuard<'a> {
     global: &'a Global,
     pub config: Config,
     /// What the tenants of each entry inherit. It is read once, so that a command's own changes don't affect it.
     inherited: Mutex<BTreeMap<String, Owner>>,
 }
 
-impl Guard<'_> {
-    pub fn new(global: &Global) -> anyhow::Result<Guard<'_>> {
-        Ok(Guard { global, config: load_plain(global)?, inherited: Mutex::default() })
+impl ChangeGuard<'_> {
+    pub fn new(global: &Global) -> anyhow::Result<ChangeGuard<'_>> {
+        Ok(ChangeGuard { global, config: load_plain(global)?, inherited: Mutex::default() })
     }
 
     /// Opens the outboxes to change. There are several only if `--outbox` asks for that.
@@ -146,7 +146,7 @@ pub fn announce(outbox: &OutboxConfig) {
 
 /// Opens the one outbox that a command changes.
 pub async fn one(global: &Global, effect: Effect) -> anyhow::Result<Store> {
-    let guard = Guard::new(global)?;
+    let guard = ChangeGuard::new(global)?;
     let (outbox, store) = guard.open_one().await?;
     guard.check(&outbox, &*store.admin, effect).await?;
     Ok(store)
@@ -158,7 +158,7 @@ pub async fn each(
     effect: Effect,
     work: impl AsyncFn(&dyn OutboxAdmin) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let guard = Guard::new(global)?;
+    let guard = ChangeGuard::new(global)?;
     let checked = async |outbox: &OutboxConfig, store: &dyn OutboxAdmin| {
         guard.check(outbox, store, effect).await?;
         work(store).await
@@ -191,7 +191,7 @@ pub async fn by_ids(
     parts: &[IdPart],
     work: impl AsyncFn(&dyn OutboxAdmin, Vec<MessageId>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let guard = Guard::new(global)?;
+    let guard = ChangeGuard::new(global)?;
     let Across { targets, unavailable, .. } = guard.open_all().await?;
     let stores = targets.iter().map(|Target { name, server, handle }| Target {
         name: name.clone(),

@@ -9,7 +9,7 @@ use outboxd_admin::operations::environment::{self, NAME_CHARS_MAX, Owner};
 use outboxd_admin::operations::format::counted;
 use outboxd_store::OutboxAdmin;
 
-use super::change::{self, Effect, Guard};
+use super::change::{self, ChangeGuard, Effect};
 use super::options::Global;
 use super::progress::Progress;
 use super::{outbox, output, settings, user};
@@ -76,7 +76,7 @@ async fn stamp(store: &dyn OutboxAdmin, own: Option<&str>) -> anyhow::Result<()>
 }
 
 async fn adopt_all(global: &Global, args: &AdoptArgs) -> anyhow::Result<()> {
-    let guard = Guard::new(global)?;
+    let guard = ChangeGuard::new(global)?;
     check_database_is_the_files(global, &guard.config)?;
     guard.config.environment.as_deref().into_iter().for_each(outboxd_store::name_connections);
     let mut outboxes = guard.select().await?;
@@ -110,7 +110,7 @@ fn check_database_is_the_files(global: &Global, config: &Config) -> anyhow::Resu
 }
 
 async fn adopt(
-    guard: &Guard<'_>,
+    guard: &ChangeGuard<'_>,
     outbox: &OutboxConfig,
     store: &dyn OutboxAdmin,
     args: &AdoptArgs,

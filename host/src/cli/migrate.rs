@@ -6,7 +6,7 @@ use outboxd_admin::operations::across::Unavailable;
 use outboxd_admin::operations::environment::Owner;
 use outboxd_store::{Printed, Store, StoreError, citus};
 
-use super::change::Guard;
+use super::change::ChangeGuard;
 use super::options::Global;
 use super::{outbox, output, settings};
 use crate::config::database_name::without_password;
@@ -35,7 +35,7 @@ pub async fn migrate(global: &Global, args: MigrateArgs) -> anyhow::Result<()> {
     if args.print {
         return print(global, if args.no_transaction { Printed::Statements } else { Printed::Transaction }).await;
     }
-    let guard = &Guard::new(global)?;
+    let guard = &ChangeGuard::new(global)?;
     let mut config = guard.config.clone();
     let args = &args;
     if config.outboxes.is_empty() {
@@ -108,7 +108,7 @@ async fn migrate_cluster(config: &Config, cluster: &Cluster, args: &MigrateArgs)
     Ok(())
 }
 
-async fn migrate_one(guard: &Guard<'_>, outbox: &OutboxConfig, args: &MigrateArgs) -> anyhow::Result<()> {
+async fn migrate_one(guard: &ChangeGuard<'_>, outbox: &OutboxConfig, args: &MigrateArgs) -> anyhow::Result<()> {
     guard.check_if_it_exists(outbox).await?;
     let config = &guard.config;
     let options = outbox_options(config, outbox)?;
@@ -165,7 +165,7 @@ async fn migrate_one(guard: &Guard<'_>, outbox: &OutboxConfig, args: &MigrateArg
 }
 
 /// Stamps a new tenant like its siblings, and returns that stamp.
-async fn inherit_stamp(guard: &Guard<'_>, outbox: &OutboxConfig) -> anyhow::Result<Option<String>> {
+async fn inherit_stamp(guard: &ChangeGuard<'_>, outbox: &OutboxConfig) -> anyhow::Result<Option<String>> {
     let stamp = match guard.inherited(outbox).await? {
         Owner::Nobody => return Ok(None),
         Owner::Us => guard.config.environment.clone(),

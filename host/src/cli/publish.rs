@@ -23,7 +23,7 @@ const BATCH_BYTES: usize = 8 << 20;
 
 pub async fn publish(global: &Global, args: PublishArgs) -> anyhow::Result<()> {
     let (config, outbox) = target(global, &args).await?;
-    super::change::Guard::new(global)?.check_if_it_exists(&outbox).await?;
+    super::change::ChangeGuard::new(global)?.check_if_it_exists(&outbox).await?;
     let options = crate::daemon::outbox_options(&config, &outbox)?;
     if args.lines {
         return lines(&config, &outbox, &options, &args).await;

@@ -9,7 +9,7 @@ use outboxd_relay::metrics;
 use tracing::warn;
 
 use super::args::RunArgs;
-use super::change::Guard;
+use super::change::ChangeGuard;
 use super::options::Global;
 use super::{outbox, output, settings};
 use crate::config::print;
@@ -32,7 +32,7 @@ pub async fn run(global: &Global, args: RunArgs) -> anyhow::Result<ExitCode> {
     config.environment.as_deref().into_iter().for_each(outboxd_store::name_connections);
     // A relay for one tenant never opens the siblings whose stamp that tenant may inherit.
     if let Some(tenant) = outbox::only(config)?.filter(|outbox| outbox.discovered_as.is_some()) {
-        Guard::new(global)?.check_siblings(&tenant).await?;
+        ChangeGuard::new(global)?.check_siblings(&tenant).await?;
     }
     let shutdown = shutdown::on_signal()?;
     let required = if args.require_plugins { RequiredPlugins::All } else { RequiredPlugins::None };

@@ -16,7 +16,7 @@ use tracing::{Span, error, error_span, info, warn};
 
 use crate::delivery::Delivery;
 use crate::discovery::Watcher;
-use crate::environment::{Guard, Tenants};
+use crate::environment::{StampGuard, Tenants};
 use crate::loading::Loading;
 use crate::open::warn_of_old_version;
 use crate::options::outbox_options;
@@ -85,7 +85,7 @@ impl Shared {
     pub async fn open(&self, outbox: &OutboxConfig) -> Result<OpenOutbox, StoreError> {
         let connected = self.servers.connect_as(&outbox.name, &self.options(outbox)?).await;
         let store = connected.inspect_err(|_| self.tenants.tried(&outbox.name))?;
-        let guard = Guard::new(store.admin.clone(), &self.config).among(&self.tenants, outbox);
+        let guard = StampGuard::new(store.admin.clone(), &self.config).among(&self.tenants, outbox);
         guard.check_before_migrating().await?;
         self.tenants.tried(&outbox.name);
         self.prepare(outbox).await?;

@@ -33,6 +33,11 @@ impl Owner {
         })
     }
 
+    /// Returns the environment, if it is another one.
+    pub fn other(self) -> Option<String> {
+        if let Owner::Other(stamp) = self { Some(stamp) } else { None }
+    }
+
     /// Returns the owner of a tenant without a stamp. If its siblings disagree, it has none.
     pub fn inherited<'a>(mut siblings: impl Iterator<Item = &'a Owner> + Clone) -> Owner {
         let other = siblings.clone().find(|owner| matches!(owner, Owner::Other(_)));
@@ -55,7 +60,7 @@ pub fn refusal(stamp: &str, environment: Option<&str>) -> StoreError {
 
 /// Returns the outbox's stamp, if it has one that is not `environment`.
 pub async fn foreign_stamp(store: &dyn OutboxAdmin, environment: Option<&str>) -> Result<Option<String>, StoreError> {
-    Ok(store.environments().await?.into_iter().find(|stamp| Some(stamp.as_str()) != environment))
+    Ok(Owner::read(store, environment).await?.other())
 }
 
 /// Discards every unfinished message, and returns how many.

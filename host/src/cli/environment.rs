@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use outboxd_admin::operations::bulk::{Broken, Done};
-use outboxd_admin::operations::environment::{self, NAME_CHARS_MAX, Owner};
+use outboxd_admin::operations::environment::{self, NAME_CHARS_MAX};
 use outboxd_admin::operations::format::counted;
 use outboxd_store::OutboxAdmin;
 
@@ -116,7 +116,7 @@ async fn adopt(
     args: &AdoptArgs,
 ) -> anyhow::Result<()> {
     let own = guard.config.environment.as_deref();
-    let stamp = if let Owner::Other(stamp) = guard.owner(outbox, store).await? { Some(stamp) } else { None };
+    let stamp = guard.owner(outbox, store).await?.other();
     // With production's own configuration, or in a shell that lacks its variable, the command must not discard its messages.
     if (args.discard_waiting || args.disable_endpoints) && (own.is_none() || stamp.is_none()) {
         bail!(

@@ -126,6 +126,10 @@ fn a_tenant_without_a_stamp_follows_its_siblings() {
     of(&stage, "staging", "run --once").fails(1);
     of(&stage, "staging", "run --once --outbox tenants/late").fails(1);
     of(&stage, "staging", "pause orders --outbox tenants/late").fails(1);
+    for (environment, is_refused) in [("staging", true), ("production", false)] {
+        let report = of(&stage, environment, "doctor --outbox tenants/late").stdout;
+        assert_eq!(report.contains("tenants/late: the outbox belongs to the environment"), is_refused, "{report}");
+    }
     of(&stage, "staging", "environment adopt --outbox * --discard-waiting --yes").ok();
     assert!(late_belongs_to("staging"));
     assert_eq!(number(&stage.database, "select count(*) from late.outbox where reason = 'discarded'"), 1);

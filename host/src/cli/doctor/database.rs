@@ -48,12 +48,15 @@ async fn messages(options: StoreOptions, folder: &Folder, config: &Config) -> Op
     let topics = store.admin.bounded_stats().await.ok()?;
     let waiting = waiting(&topics, |topic| folder.routes(topic));
     let retention = retention::examine(&*store.admin, config.retention.delivered).await;
-    let foreign = environment::foreign_stamp(&*store.admin, config.environment.as_deref()).await.ok()?.map(|stamp| {
-        let advice = format!("set environment = {stamp:?}, or if this is a copy, run \"outboxd environment adopt\"");
-        Finding::fail("environment", format!("the outbox belongs to the environment {stamp:?}"), advice)
-    });
+    let foreign = environment::foreign_stamp(&*store.admin, config.environment.as_deref()).await.ok()?;
+    let foreign = foreign.as_deref().map(other_environment);
     let orphans = folder.orphans(&*store.admin, &topics).await;
     Some(std::iter::once(waiting).chain(foreign).chain(orphans).chain(retention).collect())
+}
+
+pub fn other_environment(stamp: &str) -> Finding {
+    let advice = format!("set environment = {stamp:?}, or if this is a copy, run \"outboxd environment adopt\"");
+    Finding::fail("environment", format!("the outbox belongs to the environment {stamp:?}"), advice)
 }
 
 /// Milliseconds after which a due message counts as late. docs/deploy/alerts.yml uses the same limit.

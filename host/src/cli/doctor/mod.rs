@@ -35,7 +35,7 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
         findings =
             database::examine(crate::daemon::store_options(&config)?, &config, &folder, args.snapshot_max).await?;
     } else {
-        all.extend(outboxes::examine(&config, &folder, args.snapshot_max).await?);
+        all.extend(outboxes::examine(global, &config, &folder, args.snapshot_max).await?);
     }
     findings.extend(host::examine(&config, &folder));
     findings.extend(proxy::examine(&config, &folder).await);

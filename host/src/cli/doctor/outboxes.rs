@@ -2,18 +2,25 @@
 
 use std::time::Duration;
 
-use outboxd_admin::operations::across::{Named, Unavailable};
+use outboxd_admin::operations::across::{Across, Named, Unavailable};
 use outboxd_store::{Finding, StoreError, Verdict, citus};
 
 use super::database;
 use super::manifests::Folder;
+use crate::cli::change::ChangeGuard;
+use crate::cli::options::Global;
 use crate::cli::outbox;
 use crate::config::{Cluster, Config, OutboxConfig, OutboxSource};
 use crate::daemon::outbox_options;
 
 const CHECK: &str = "outbox";
 
-pub async fn examine(config: &Config, folder: &Folder, snapshot_max: Duration) -> anyhow::Result<Vec<Named<Finding>>> {
+pub async fn examine(
+    global: &Global,
+    config: &Config,
+    folder: &Folder,
+    snapshot_max: Duration,
+) -> anyhow::Result<Vec<Named<Finding>>> {
     let (listed, warnings) = outbox::list_with_warnings(config).await?;
     let mut across = outbox::responding(config, listed).await;
     let examine = |outbox: OutboxConfig| async move {
@@ -28,7 +35,7 @@ pub async fn examine(config: &Config, folder: &Folder, snapshot_max: Duration) -
     };
     // Opening the others finds two names for one table.
     across.targets.retain(|outbox| !has_failed(&outbox.name));
-    let mut findings = Vec::new();
+    let mut findings = inherited_stamps(global, &across).await?;
     for (entry, found) in warnings {
         let item = match config.outboxes.iter().find(|source| source.name() == entry) {
             Some(OutboxSource::Citus(_)) => Finding::fail("shards", found, "relays deliver from the other shards only"),
@@ -52,6 +59,18 @@ pub async fn examine(config: &Config, folder: &Folder, snapshot_max: Duration) -
         findings.extend(outbox.handle.into_iter().map(|item| Named { outbox: outbox.name.clone(), item }));
     }
     findings.sort_by(|a, b| a.outbox.cmp(&b.outbox));
+    Ok(findings)
+}
+
+/// Reports the tenants that a relay refuses because of their siblings' stamps.
+async fn inherited_stamps(global: &Global, tenants: &Across<OutboxConfig>) -> anyhow::Result<Vec<Named<Finding>>> {
+    let guard = ChangeGuard::new(global)?;
+    let mut findings = Vec::new();
+    for tenant in tenants.targets.iter().filter(|_| guard.config.environment.is_some()) {
+        if let Some(stamp) = guard.inherited(&tenant.handle).await?.other() {
+            findings.push(Named { outbox: tenant.name.clone(), item: database::other_environment(&stamp) });
+        }
+    }
     Ok(findings)
 }
 

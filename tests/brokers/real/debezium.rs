@@ -33,11 +33,8 @@ impl Migration {
         let migration = Migration { is_postgres: stage.database.starts_with("postgres"), stage, peer };
         migration.configure("");
         migration.run("2. Pause the topics");
-        migration.create_table(
-            "varchar(255)",
-            if migration.is_postgres { "jsonb" } else { "json" },
-            migration.trigger(),
-        );
+        let payload = if migration.is_postgres { "jsonb" } else { "json" };
+        migration.create_table(["bigint", "varchar(255)", payload], migration.trigger());
         migration
     }
 
@@ -45,10 +42,10 @@ impl Migration {
         block(GUIDE, if self.is_postgres { "PostgreSQL" } else { "MySQL and MariaDB" })
     }
 
-    fn create_table(&self, key: &str, payload: &str, trigger: &str) {
+    fn create_table(&self, [id, key, payload]: [&str; 3], trigger: &str) {
         let table = format!(
             "drop table if exists outboxevent; drop function if exists copy_to_outbox;
-            create table outboxevent (id bigint primary key, aggregatetype varchar(255) not null default 'order',
+            create table outboxevent (id {id} primary key, aggregatetype varchar(255) not null default 'order',
                 aggregateid {key} not null, type varchar(255) default 'Paid', payload {payload}, tracingspancontext text);"
         );
         execute(&self.stage.database, &(table + trigger));
@@ -135,19 +132,20 @@ fn binary_columns_arrive_unchanged(migration: Migration) {
         format!("{},", row.split('`').nth(if migration.is_postgres { 1 } else { 3 }).expect("an expression"))
     };
     let lines = migration.trigger().lines().map(|line| match line {
+        _ if line.contains("new.id") => format!("'id', {}", expression("ID")),
         _ if line.contains("new.aggregateid") => expression("key"),
         _ if line.contains("new.payload") => expression("payload"),
         _ => line.replace("'type', new.type", "'outboxd-content-type', 'application/avro'"),
     });
-    let (kind, bytes) = if migration.is_postgres { ("bytea", r"'\x00ff'") } else { ("blob", "x'00ff'") };
-    migration.create_table(kind, kind, &lines.collect::<Vec<_>>().join("\n"));
+    let (kind, bytes) = if migration.is_postgres { ("bytea", r"'\x00ff'") } else { ("varbinary(16)", "x'00ff'") };
+    migration.create_table([kind; 3], &lines.collect::<Vec<_>>().join("\n"));
     migration.configure("key_converter = \"hex\"");
     migration.run("5. Resume the topics");
 
-    migration.produce(&format!("(1, {bytes}, {bytes}, null)"));
+    migration.produce(&format!("({bytes}, {bytes}, {bytes}, null)"));
     migration.deliver();
 
-    let record = &migration.records()["1"];
+    let record = &migration.records()["AP8="];
     assert_eq!([record.key.as_deref(), record.body.as_deref()], [Some("\0\\xff"); 2]);
 }
 

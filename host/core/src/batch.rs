@@ -34,11 +34,12 @@ impl BatchLimits {
     }
 
     /// Returns the most messages in a batch with this attempt. A final one runs alone, unless it is also the first.
-    /// `batch_max` is from [`BatchLimits::after_failure_of`].
+    /// `batch_max` is what a failed batch has left for its messages.
     #[doc(hidden)]
     pub fn count_for(&self, attempt: crate::Attempt, max_attempts: u32, batch_max: Option<usize>) -> usize {
-        let in_time = SHRINK.saturating_pow(max_attempts.saturating_sub(attempt.0));
-        if attempt.0 <= 1 { self.count } else { self.count.min(in_time).min(batch_max.unwrap_or(usize::MAX)) }
+        let in_time =
+            if attempt.0 <= 1 { usize::MAX } else { SHRINK.saturating_pow(max_attempts.saturating_sub(attempt.0)) };
+        self.count.min(in_time).min(batch_max.unwrap_or(usize::MAX))
     }
 
     /// Returns the size of the batches that follow a failed one. Powers of two let the messages of several meet.

@@ -1,5 +1,6 @@
 //! A handler retries whole batches until their messages have one attempt left.
 
+use outboxd_test_support::process::SIGHUP;
 use outboxd_test_support::receiver::{Answer, Received, Receiver};
 use outboxd_test_support::wait_for;
 
@@ -68,4 +69,23 @@ fn a_target_that_asks_for_a_delay_gets_no_further_requests() {
     let (_stage, receiver, _) = deliver(1, |_| Answer::status(429).header("retry-after", "1"));
 
     assert_eq!(sizes(&receiver), [MESSAGES]);
+}
+
+#[test]
+fn a_split_batch_stays_split_while_it_waits_for_a_shared_limit() {
+    let stage = Stage::any();
+    let receiver = Receiver::start();
+    receiver.answer(|request| Answer::status(if rows(request).iter().any(|row| row["n"] == 0) { 400 } else { 200 }));
+    install(&stage, &receiver, "batch.count = 2\nretry.max_attempts = 1\nlimits.shared = 'vendor'");
+    stage.configure("[limits.vendor]\nrate = '1/h'");
+    let ids = publish(&stage, 2, &[(0, "together")]);
+    let relay = stage.relay();
+    assert!(wait_for(PATIENCE, || receiver.count() == 1 && listed(&stage, "processing").is_empty()));
+
+    stage.configure("[limits.vendor]\nrate = '100/s'");
+    relay.signal(SIGHUP);
+
+    stage.wait_until(&ids[0], "dead");
+    stage.wait_until(&ids[1], "delivered");
+    assert!(sizes(&receiver)[1..].iter().all(|size| *size == 1), "{:?}", sizes(&receiver));
 }

@@ -78,15 +78,13 @@ impl Delivery<'_> {
         }
         let gate = part.first().and_then(|member| member.control.batch_gate.clone());
         let _permit = match OptionFuture::from(gate.as_ref().map(|gate| gate.enter())).await {
-            Some(Err(outcome)) => {
-                return part.into_iter().for_each(|member| member.respond(Called::without_call(outcome.clone())));
-            }
+            Some(Err(outcome)) => return self.postpone(part, || Called::without_call(outcome.clone())),
             permit => permit,
         };
         let Some(called) = call_until_stopped(self.sandbox, self.version, &part).await else { return };
         let BatchReport { call, each, needs_split, is_repeatable } = match called {
             Ok(report) if report.call.paced.is_held_back() => {
-                return part.into_iter().for_each(|member| member.respond(Called::held_back(report.call.paced)));
+                return self.postpone(part, || Called::held_back(report.call.paced));
             }
             Ok(report) => report,
             Err(error) => {
@@ -128,6 +126,17 @@ impl Delivery<'_> {
                 self.bisection.failed_alone();
             }
             self.isolated.push((member, judged, call));
+        }
+    }
+
+    /// Releases messages that have to wait for a limit. The parts of a split batch keep their size, or they would be collected
+    /// into the same batch again, and the search would never end.
+    fn postpone(&self, part: Vec<Member>, released: impl Fn() -> Called) {
+        let batch_max = self.has_split.then(|| part.len().next_power_of_two());
+        for member in part {
+            let mut called = released();
+            called.result.batch_max = batch_max;
+            member.respond(called);
         }
     }
 

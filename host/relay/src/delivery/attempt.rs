@@ -268,7 +268,8 @@ impl Attempts {
             pause_key: handled.pause_key,
             took,
         };
-        let mut carryover = Carryover { held_back: held_back.is_some(), ..previous.carryover };
+        let batch_max = result.batch_max.or(previous.carryover.batch_max);
+        let mut carryover = Carryover { held_back: held_back.is_some(), batch_max, ..previous.carryover };
         let draw = &*self.draw_jitter;
         let (Conclusion { transition, rest, wait }, is_noisy) = match (held_back, &called) {
             (Some((pace, within)), _) => {

@@ -21,7 +21,6 @@ pub fn conclude(
     can_wake: bool,
     draw: &dyn Fn() -> Jitter,
 ) -> (Conclusion, bool) {
-    carryover.batch_max = result.batch_max.or(carryover.batch_max);
     if result.paced == Paced::Throttled
         && let Some(conclusion) = ended.conclude_throttled(carryover.throttled, draw)
     {

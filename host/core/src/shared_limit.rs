@@ -62,7 +62,7 @@ pub struct Wanted {
     pub starts: usize,
     /// Whether it has started a call since its last renewal, and so is likely to free a slot before the next.
     pub is_moving: bool,
-    /// Its plugins with work. Relays with the same ones can stand in for each other.
+    /// Its plugins with work, each with the outboxes that have it. Relays with the same ones can stand in for each other.
     pub plugins: Vec<String>,
 }
 

@@ -101,9 +101,13 @@ impl Vendor {
     }
 
     fn start(&self, routes: Vec<Route>, is_once: bool) -> Process {
+        self.start_for(&self.store, None, routes, is_once)
+    }
+
+    fn start_for(&self, store: &Arc<MemoryStore>, outbox: Option<&str>, routes: Vec<Route>, is_once: bool) -> Process {
         let dispatcher = process(routes, &self.row.dice);
         dispatcher.set_limits([("vendor".into(), self.limit)].into());
-        let relay = dispatcher.relay(self.store.clone(), None);
+        let relay = dispatcher.relay(store.clone(), outbox.map(Into::into));
         let shutdown = CancellationToken::new();
         let token = shutdown.clone();
         let row = self.row.clone();
@@ -231,6 +235,26 @@ fn a_lone_message_gets_one_of_the_next_two_starts_beside_another_plugins_backlog
                 assert!(at <= 7.0 || passed <= 1, "{limit:?}, {has_own_relay}: at {at} s, after {passed} others");
             });
         }
+    }
+}
+
+#[test]
+fn a_backlog_in_one_relays_outbox_does_not_starve_the_same_plugin_in_anothers() {
+    for limit in [limit(0.0, 1), limit(100.0, 4), limit(10.0, 0)] {
+        simulate(async {
+            let vendor = Vendor::new(limit);
+            let eu = vendor.publish("shop", backlog(0.2, 600));
+            vendor.start_for(&vendor.store, Some("eu"), vec![joined("shop", &eu)], false);
+            let us = Arc::new(Target::new(backlog(0.2, 1)));
+            let us_store = store();
+            vendor.start_for(&us_store, Some("us"), vec![joined("shop", &us)], false);
+            sleep(5 * SECOND).await;
+
+            publish("shop", us.clone(), us_store).await;
+
+            let at = us.figures().await.mean;
+            assert!(at <= 7.0, "{limit:?}: at {at} s");
+        });
     }
 }
 

@@ -244,7 +244,7 @@ impl<M> Capacity<M> {
             self.to_release.extend(queued.chain(held_back).map(Released::Stopped));
             plugin.outboxes.line_up(outbox, None);
         }
-        self.shared.values_mut().for_each(|shared| shared.set_due(outbox, std::iter::empty(), now));
+        self.shared.values_mut().for_each(|shared| shared.set_due(outbox, None, std::iter::empty(), now));
         self.wake_waiting(None, now);
     }
 }

@@ -102,22 +102,23 @@ impl Room {
 
 impl<M> Capacity<M> {
     /// Divides the free slots, at most `calls_max`, among the plugins with due messages. They stay reserved until their
-    /// messages are queued, or until [`Capacity::end_reservation`]. An outbox that `is_alone` leaves nothing for others.
+    /// messages are queued, or until [`Capacity::end_reservation`]. An outbox without a name is the relay's only one.
     pub fn reserve(
         &mut self,
         outbox: OutboxId,
-        is_alone: bool,
+        outbox_name: Option<&Arc<str>>,
         due: Vec<Demand>,
         calls_max: usize,
         reach: Reach,
         now: Instant,
     ) -> Plan {
+        let is_alone = outbox_name.is_none();
         for demand in &due {
             self.plugin(&demand.plugin, &demand.limits, now);
         }
         for (name, shared) in &mut self.shared {
             let members = due.iter().filter(|demand| demand.limits.shared.as_ref() == Some(name));
-            shared.set_due(outbox, members.map(|demand| &demand.plugin), now);
+            shared.set_due(outbox, outbox_name, members.map(|demand| &demand.plugin), now);
         }
         // Of those in a shared limit that have not had a turn, the newest goes first: the oldest is the backlog.
         let turn = |demand: &Demand| Some(self.shared.get(demand.limits.shared.as_ref()?)?.turn_of(&demand.plugin));

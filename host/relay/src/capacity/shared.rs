@@ -1,6 +1,7 @@
 //! This relay's part of a limit that all relays share, and how its plugins take turns in it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -35,6 +36,7 @@ pub struct SharedAccount {
 /// A plugin's due messages in one outbox.
 struct Demand {
     at: Instant,
+    outbox_name: Option<Arc<str>>,
     /// Whether this limit alone keeps them waiting.
     is_refused: bool,
 }
@@ -99,9 +101,16 @@ impl SharedAccount {
     }
 
     /// Records which plugins have due messages in an outbox.
-    pub fn set_due<'a>(&mut self, outbox: OutboxId, plugins: impl Iterator<Item = &'a Arc<str>>, now: Instant) {
+    pub fn set_due<'a>(
+        &mut self,
+        outbox: OutboxId,
+        outbox_name: Option<&Arc<str>>,
+        plugins: impl Iterator<Item = &'a Arc<str>>,
+        now: Instant,
+    ) {
+        let demand = || Demand { at: now, outbox_name: outbox_name.cloned(), is_refused: true };
         self.demand.retain(|(of, _), demand| *of != outbox && now < demand.at + DEMAND_LASTS);
-        self.demand.extend(plugins.map(|plugin| ((outbox, plugin.clone()), Demand { at: now, is_refused: true })));
+        self.demand.extend(plugins.map(|plugin| ((outbox, plugin.clone()), demand())));
         self.turns.retain(|plugin, _| self.demand.keys().any(|(_, due)| due == plugin));
         self.period.ran_dry |= self.demand.is_empty();
     }
@@ -150,7 +159,6 @@ impl SharedAccount {
         let is_waiting = self.refused_outboxes().next().is_some() || usage.upcoming > 0;
         let wants_more = is_waiting || (self.has_demand() && started > 0);
         let calls = peak_calls.max(usage.running);
-        let plugins = BTreeSet::from_iter(self.demand.keys().map(|(_, plugin)| plugin.to_string()));
         if !wants_more && calls == 0 {
             self.appetite = 0;
         }
@@ -164,8 +172,19 @@ impl SharedAccount {
             },
             starts: if wants_more { self.appetite.max(1).saturating_sub(self.starts.len()) } else { 0 },
             is_moving: started > 0,
-            plugins: plugins.into_iter().collect(),
+            plugins: self.due_plugins(),
         }
+    }
+
+    /// Names each plugin with due messages, and their outboxes, since another relay may run it for other ones. A hash keeps the
+    /// row small.
+    fn due_plugins(&self) -> Vec<String> {
+        let mut outboxes: BTreeMap<&str, BTreeSet<Option<&str>>> = BTreeMap::new();
+        for ((_, plugin), demand) in &self.demand {
+            outboxes.entry(plugin).or_default().insert(demand.outbox_name.as_deref());
+        }
+        let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        outboxes.iter().map(|(plugin, names)| format!("{plugin}@{:x}", hasher.hash_one(names))).collect()
     }
 
     /// Gives up slots before the row is written, since another relay may take them at once.

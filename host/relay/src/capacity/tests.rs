@@ -30,7 +30,7 @@ impl Relay {
     fn plan(&mut self, plugin: &str, reach: Reach) -> Plan {
         let topics = ["a", "b", "c"].map(|topic| (topic.into(), Order::None)).into();
         let demand = Demand { plugin: plugin.into(), limits: self.limits.clone(), topics };
-        let plan = self.capacity.reserve(0, true, vec![demand], usize::MAX, reach, self.now);
+        let plan = self.capacity.reserve(0, None, vec![demand], usize::MAX, reach, self.now);
         self.capacity.end_reservation(0, self.now);
         plan
     }

@@ -271,7 +271,7 @@ impl Relay {
         let plugin_count = self.plugins.count();
         let plan = self.shared.slots.with(|capacity, now| {
             capacity.plugin_count = plugin_count;
-            capacity.reserve(attempts.slots.id, self.outbox.is_none(), demands, calls_max, reach, now)
+            capacity.reserve(attempts.slots.id, self.outbox.as_ref(), demands, calls_max, reach, now)
         });
         if has_shared_limit {
             self.shared.slots.shared_demand.notify_waiters();

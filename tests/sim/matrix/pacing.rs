@@ -124,6 +124,19 @@ async fn a_single_run_waits_for_the_messages_that_an_earlier_one_has_held_back()
     assert!(state.holds > 400 && state.lateness.len() > 380, "{} were delivered", state.lateness.len());
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_single_run_ends_during_an_outage_and_the_next_one_delivers_its_retries() {
+    let (target, store) = backlog(Cell { messages: 200, ..Cell::of("outage") }).await;
+    let relay = || process(vec![route("shop", &target)], &Dice::new(1)).relay(store.clone(), None);
+
+    relay().run_once(CancellationToken::new()).await.unwrap();
+
+    assert!(target.started.elapsed() < 150 * SECOND, "{:?}", target.started.elapsed());
+    sleep(130 * SECOND).await;
+    relay().run_once(CancellationToken::new()).await.unwrap();
+    assert_eq!(target.state().lateness.len(), 200);
+}
+
 #[test]
 fn an_ordered_key_resumes_within_half_of_its_outage() {
     for seed in 0..5 {

@@ -6,16 +6,14 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use super::Reply;
 use super::pace::{Pace, Request};
+use super::{REMEMBERED_FOR, Reply};
 use crate::failure::Dependency;
 
 /// An origin has at most about this many paces. A destination needs this many requests for one, and one in this many of all.
 const PACES_PER_ORIGIN: u32 = 16;
 /// The counts are halved when they reach this total, which also bounds their memory.
 const REQUESTS_COUNTED: u32 = 1024;
-/// How long an unused destination is kept, and counts as accepting requests. Many quotas are per minute.
-const REMEMBERED_FOR: Duration = Duration::from_secs(120);
 
 /// Where a request goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,8 +113,7 @@ impl Paces {
     /// Returns whether the destination has accepted another request lately, or is working on one. Rare ones count as one.
     pub fn accepts_others(&self, ticket: Ticket, to: Destination, now: Instant) -> bool {
         let accepts = |id: &Dependency| {
-            let has_accepted = |pace: &Pace| pace.accepted_at.is_some_and(|at| now < at + REMEMBERED_FOR);
-            self.paces.get(id).is_some_and(|pace| has_accepted(pace) || pace.in_flight.count() > 0)
+            self.paces.get(id).is_some_and(|pace| pace.has_accepted(now) || pace.in_flight.count() > 0)
         };
         let is_rare = |origin: &&Origin| origin.requests.get(&to.exact).is_none_or(|count| *count < PACES_PER_ORIGIN);
         let origin = self.origins.get(&to.origin).filter(is_rare);

@@ -38,3 +38,5 @@ impl Reply {
 
 /// A destination is no longer slowed this long after its last refusal.
 const FORGET: std::time::Duration = std::time::Duration::from_secs(10);
+/// How long an unused destination is kept, and counts as accepting requests. Many quotas are per minute.
+const REMEMBERED_FOR: std::time::Duration = std::time::Duration::from_secs(120);

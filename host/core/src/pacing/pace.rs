@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use super::in_flight::InFlight;
-use super::{FORGET, Reply};
+use super::{FORGET, REMEMBERED_FOR, Reply};
 
 const GAP_MIN: Duration = Duration::from_millis(1);
 const GAP_GROWTH: f64 = 1.1;
@@ -66,6 +66,11 @@ impl Pace {
     /// Returns whether the destination has refused a request lately.
     pub fn is_active(&self, now: Instant) -> bool {
         self.refused_at.is_some_and(|at| now <= at + FORGET)
+    }
+
+    /// Returns whether the destination has accepted a request lately.
+    pub fn has_accepted(&self, now: Instant) -> bool {
+        self.accepted_at.is_some_and(|at| now < at + REMEMBERED_FOR)
     }
 
     /// Returns when the next request may start.

@@ -157,6 +157,11 @@ impl<M> HeldBack<M> {
         Some(if has_room && waiting(kind) <= enough / 2 { enough - waiting(kind) } else { 0 })
     }
 
+    /// Returns whether the pace of an [`Overflow`] is that of retries, at a destination that refuses every request.
+    pub fn refuses_all_retries(&self, cause: Dependency, now: Instant) -> bool {
+        self.paces.get(cause.twin()).is_some_and(|pace| pace.is_active(now) && !pace.has_accepted(now))
+    }
+
     fn interval(&self, pace: Dependency) -> Duration {
         self.paces.get(pace).map_or(Duration::ZERO, Pace::interval)
     }

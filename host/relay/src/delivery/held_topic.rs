@@ -63,8 +63,9 @@ pub struct Read {
 }
 
 impl HeldTopic {
-    pub fn has_messages(&self) -> bool {
-        !self.lines.is_empty()
+    /// Returns what its messages wait for.
+    pub fn causes(&self) -> impl Iterator<Item = Dependency> {
+        self.lines.keys().copied()
     }
 
     pub fn is_idle(&self) -> bool {

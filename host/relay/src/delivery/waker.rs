@@ -24,20 +24,28 @@ const TOPICS_AT_ONCE: usize = 16;
 /// More messages are woken once the last ones have been claimed, but a backlog holds that up no longer than this.
 const CLAIMED_WITHIN: Duration = Duration::from_secs(1);
 
-/// Returns how many messages a plugin's pace wants, or `None` if it slows nothing.
-type Wanted = Box<dyn Fn(&str, Dependency) -> Option<usize> + Send + Sync>;
+/// Asks about one of a plugin's paces.
+type OfPace<T> = Box<dyn Fn(&str, Dependency) -> T + Send + Sync>;
 
 pub struct Waker {
     store: Arc<dyn DeliveryStore>,
     plugins: Arc<dyn Plugins>,
-    wanted: Wanted,
+    /// How many messages it wants, or `None` if it slows nothing.
+    wanted: OfPace<Option<usize>>,
+    /// Whether its messages are left for a later run.
+    is_left: OfPace<bool>,
     topics: Mutex<BTreeMap<Arc<str>, HeldTopic>>,
     has_work: Notify,
 }
 
 impl Waker {
-    pub fn new(store: Arc<dyn DeliveryStore>, plugins: Arc<dyn Plugins>, wanted: Wanted) -> Waker {
-        Waker { store, plugins, wanted, topics: Mutex::default(), has_work: Notify::new() }
+    pub fn new(
+        store: Arc<dyn DeliveryStore>,
+        plugins: Arc<dyn Plugins>,
+        wanted: OfPace<Option<usize>>,
+        is_left: OfPace<bool>,
+    ) -> Waker {
+        Waker { store, plugins, wanted, is_left, topics: Mutex::default(), has_work: Notify::new() }
     }
 
     /// Notes that a message was released to wait for a pace.
@@ -70,8 +78,15 @@ impl Waker {
         Ok(())
     }
 
+    /// Returns whether it has messages to wake.
     pub fn has_messages(&self) -> bool {
-        self.topics.lock().values().any(HeldTopic::has_messages)
+        let is_awaited =
+            |name: &str, cause| self.plugins.route(name).is_some_and(|route| !(self.is_left)(&route.plugin, cause));
+        self.topics.lock().iter().any(|(name, topic)| topic.causes().any(|cause| is_awaited(name, cause)))
+    }
+
+    fn wanted(&self, plugin: &str, cause: Dependency) -> Option<usize> {
+        if (self.is_left)(plugin, cause) { Some(0) } else { (self.wanted)(plugin, cause) }
     }
 
     /// Runs until `end` is cancelled. `woken` is notified when messages have become due.
@@ -113,7 +128,7 @@ impl Waker {
                 true => self.store.waiting(Waiting::HeldBack, bounds).await?,
                 false => WaitingPage::default(),
             };
-            let wanted = |pace| (self.wanted)(&plugin, pace);
+            let wanted = |pace| self.wanted(&plugin, pace);
             let chosen = self.topics.lock().entry(name.clone()).or_default().choose(read, &page, &wanted, now());
             if !chosen.is_empty() {
                 self.store.wake(&name, &chosen).await?;
@@ -131,7 +146,7 @@ impl Waker {
                 *topic = HeldTopic::default();
                 continue;
             };
-            let read = topic.next_read(&|cause| (self.wanted)(&route.plugin, cause), now());
+            let read = topic.next_read(&|cause| self.wanted(&route.plugin, cause), now());
             pages.extend(read.map(|read| NextPage {
                 topic: name.clone(),
                 plugin: route.plugin,

@@ -154,12 +154,13 @@ impl Drop for Awaited {
     }
 }
 
-/// Parses `Retry-After` as seconds or a date. Invalid values, zero and past dates are ignored.
-fn wait(value: &HeaderValue, now: SystemTime) -> Option<Duration> {
+/// Parses `Retry-After` as seconds or a date. Invalid values, zero and past dates are ignored. The standard has no
+/// fractions, but some APIs send them.
+pub(crate) fn wait(value: &HeaderValue, now: SystemTime) -> Option<Duration> {
     let value = value.to_str().ok()?.trim();
-    let time = match value.bytes().all(|byte| byte.is_ascii_digit()) && !value.is_empty() {
+    let time = match value.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
         // A number that does not fit means "very long".
-        true => Duration::from_secs(value.parse().unwrap_or(u64::from(u32::MAX))),
+        true => Duration::from_secs_f64(value.parse::<f64>().ok()?.min(u32::MAX.into())),
         false => httpdate::parse_http_date(value).ok()?.duration_since(now).ok()?,
     };
     Some(time).filter(|time| !time.is_zero())
@@ -198,6 +199,7 @@ mod tests {
     #[test]
     fn a_target_asks_for_rest_with_429_and_503_and_in_no_other_way() {
         assert_eq!(seen(429, "7"), Target::AsksForRest(Duration::from_secs(7)));
+        assert_eq!(seen(429, "2.5"), Target::AsksForRest(Duration::from_millis(2500)));
         assert_eq!(seen(503, "Thu, 01 Jan 1970 00:01:00 GMT"), Target::AsksForRest(Duration::from_secs(60)));
         assert_eq!(
             (seen(200, "7"), seen(404, "7"), seen(500, "7")),
@@ -207,7 +209,7 @@ mod tests {
 
     #[test]
     fn nonsense_asks_for_nothing() {
-        for nonsense in ["", "0", "-1", "soon", "Thu, 01 Jan 1969 00:00:00 GMT"] {
+        for nonsense in ["", "0", "0.0", ".", "1.2.3", "-1", "soon", "Thu, 01 Jan 1969 00:00:00 GMT"] {
             assert_eq!((seen(429, nonsense), seen(503, nonsense)), (Target::Answered, Target::Failed), "{nonsense:?}");
         }
         assert!(matches!(seen(429, "99999999999999999999999"), Target::AsksForRest(_)));

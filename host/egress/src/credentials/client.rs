@@ -22,6 +22,7 @@ use serde_json::Value;
 
 use super::options::Endpoint;
 use crate::call::error::EgressError;
+use crate::call::target_health::wait;
 use crate::guard::addresses::AddressGuard;
 use crate::http::body::full;
 use crate::http::carrier::Carrier;
@@ -119,7 +120,11 @@ impl TokenClient {
             Ok((head, body)) => Err(FetchError {
                 why: refusal(endpoint, head.status, &self.redactor.redact(&explanation(&body))),
                 is_rejection: matches!(head.status.as_u16(), 400 | 401 | 403),
-                retry_after: head.headers.get(RETRY_AFTER).and_then(delay).unwrap_or_default(),
+                retry_after: head
+                    .headers
+                    .get(RETRY_AFTER)
+                    .and_then(|value| wait(value, SystemTime::now()))
+                    .unwrap_or_default(),
             }),
             Err(error) => Err(format!("cannot reach {endpoint}: {error}").into()),
         }
@@ -156,13 +161,6 @@ impl TokenClient {
             }
         }
     }
-}
-
-/// Reads `Retry-After`, which is a number of seconds or a date.
-fn delay(value: &HeaderValue) -> Option<Duration> {
-    let text = value.to_str().ok()?.trim();
-    let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).ok();
-    text.parse().ok().map(Duration::from_secs).or_else(until_date)
 }
 
 fn refusal(endpoint: &Endpoint, status: StatusCode, explanation: &str) -> String {

@@ -89,7 +89,8 @@ impl Handler for Plugin {
             let count = collected().len().min(BATCH);
             let (numbers, senders): (Vec<_>, Vec<_>) = collected().drain(..count).unzip();
             let result =
-                match futures::future::OptionFuture::from(call.batch_gate.as_ref().map(|gate| gate.enter())).await {
+                match futures::future::OptionFuture::from(call.batch_gate.as_ref().map(|gate| gate.enter(count))).await
+                {
                     Some(Err(outcome)) => Handled::new(outcome).into(),
                     _permit => self.call(&numbers, None, &pacing.for_batch()).await,
                 };

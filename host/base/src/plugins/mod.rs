@@ -55,8 +55,8 @@ pub struct CallControl {
 /// Admits the calls of a plugin with batches to its shared limit.
 #[async_trait]
 pub trait BatchGate: Send + Sync {
-    /// Waits a few seconds for a permit, which is kept during the call. The error is the outcome of the batch's messages.
-    async fn enter(&self) -> Result<Box<dyn Send>, Outcome>;
+    /// Waits a few seconds for a permit, which is kept during the call. The error is the outcome of the batch's `messages`.
+    async fn enter(&self, messages: usize) -> Result<Box<dyn Send>, Outcome>;
 }
 
 /// All that the relay learns from an attempt.

@@ -77,7 +77,7 @@ impl Delivery<'_> {
             stopped.respond(Called::without_call(interrupted().outcome));
         }
         let gate = part.first().and_then(|member| member.control.batch_gate.clone());
-        let _permit = match OptionFuture::from(gate.as_ref().map(|gate| gate.enter())).await {
+        let _permit = match OptionFuture::from(gate.as_ref().map(|gate| gate.enter(part.len()))).await {
             Some(Err(outcome)) => return self.postpone(part, || Called::without_call(outcome.clone())),
             permit => permit,
         };

@@ -89,7 +89,11 @@ impl<M> Capacity<M> {
         let mut usage = SharedUsage::default();
         for plugin in self.plugins.values().filter(|plugin| plugin.limits.shared.as_deref() == Some(name)) {
             let (running, all) = match plugin.batch_load() {
-                Some(load) => (plugin.batch_calls, load.calls()),
+                Some(load) => {
+                    // A call that has started takes no more messages, however few it has.
+                    let waiting = load.messages.saturating_sub(plugin.batched_messages).div_ceil(load.per_call);
+                    (plugin.batch_calls, (plugin.batch_calls + waiting).min(load.concurrency))
+                }
                 None => (plugin.outboxes.total.running, plugin.messages() + usize::from(!plugin.held_back.is_empty())),
             };
             usage.running += running;
@@ -131,7 +135,7 @@ impl<M> Capacity<M> {
     }
 
     /// Starts a batch call within its plugin's shared limit, or returns when to try again, if that is known.
-    pub fn start_batch(&mut self, name: &str, now: Instant) -> Result<(), Option<Instant>> {
+    pub fn start_batch(&mut self, name: &str, messages: usize, now: Instant) -> Result<(), Option<Instant>> {
         if let Some(shared) = self.plugins.get(name).and_then(|plugin| plugin.limits.shared.clone()) {
             let running = self.shared_usage(&shared).running;
             let account = self.shared.entry(shared).or_default();
@@ -139,12 +143,17 @@ impl<M> Capacity<M> {
             at.filter(|at| *at <= now).ok_or(at)?;
             account.start(running, now);
         }
-        self.plugins.get_mut(name).ok_or(None)?.batch_calls += 1;
+        let plugin = self.plugins.get_mut(name).ok_or(None)?;
+        plugin.batch_calls += 1;
+        plugin.batched_messages += messages;
         Ok(())
     }
 
-    pub fn finish_batch(&mut self, name: &str, now: Instant) {
-        self.plugins.get_mut(name).into_iter().for_each(|plugin| plugin.batch_calls -= 1);
+    pub fn finish_batch(&mut self, name: &str, messages: usize, now: Instant) {
+        if let Some(plugin) = self.plugins.get_mut(name) {
+            plugin.batch_calls -= 1;
+            plugin.batched_messages -= messages;
+        }
         self.wake_waiting(None, now);
     }
 

@@ -26,8 +26,9 @@ pub struct PluginAccount<M> {
     pub prefetch: Prefetch,
     /// Set if it takes batches. Each of its messages then starts at once, and waits in the plugin's collector.
     batch: Option<BatchSize>,
-    /// Its batch calls that have a place in its shared limit.
+    /// Its batch calls that have a place in its shared limit, and their messages.
     pub batch_calls: usize,
+    pub batched_messages: usize,
     /// The rate limit's token bucket, and when it was last refilled.
     bucket: Option<(Bucket, Instant)>,
     /// First attempts get as much time as the retries before them took.
@@ -48,6 +49,7 @@ impl<M> PluginAccount<M> {
             prefetch: Prefetch::new(now),
             batch: None,
             batch_calls: 0,
+            batched_messages: 0,
             bucket: None,
             first_attempts_favored: now..now,
             full: None,

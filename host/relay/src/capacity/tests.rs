@@ -2,6 +2,7 @@ use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::{Account, PluginLimits};
 use outboxd_core::concurrency::CallEnd;
+use outboxd_core::shared_limit::{Share, SharedLimit};
 use outboxd_core::{BatchLimits, Order, Rate};
 
 use super::*;
@@ -92,6 +93,23 @@ fn batches_are_claimed_whole_and_use_one_slot_each() {
     assert_eq!([relay.running.len(), relay.claimable("rows"), relay.claimable("mail")], [1500, 500, 3]);
     relay.limits.batch = None;
     assert_eq!([relay.claimable("rows"), relay.claimable("mail")], [0, 3], "the plugin has lost its batches");
+}
+
+#[test]
+fn a_message_that_missed_a_small_batch_asks_its_shared_limit_for_another_call() {
+    let mut relay = Relay::new(64, 1, 4);
+    relay.limits.batch = Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO });
+    relay.limits.shared = Some("vendor".into());
+    relay.add("rows", 1, false);
+    let vendor = relay.capacity.shared.get_mut("vendor").unwrap();
+    vendor.limit = Some(SharedLimit { rate: None, concurrency: Some(10) });
+    vendor.renewed(Share { slots: 1, starts: vec![] }, relay.now..relay.now, relay.now + MS);
+    relay.capacity.start_batch("rows", 1, relay.now).unwrap();
+
+    relay.add("rows", 1, false);
+
+    let usage = relay.capacity.shared_usage("vendor");
+    assert_eq!(relay.capacity.shared.get_mut("vendor").unwrap().wanted(usage, relay.now).slots, 2);
 }
 
 #[test]

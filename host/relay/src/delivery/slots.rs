@@ -215,16 +215,26 @@ pub struct SharedBatches<M> {
     pub stopping: CancellationToken,
 }
 
-struct BatchPermit<M: Work>(Arc<Slots<M>>, Arc<str>);
+struct BatchPermit<M: Work> {
+    slots: Arc<Slots<M>>,
+    plugin: Arc<str>,
+    messages: usize,
+}
 
 #[async_trait]
 impl<M: Work> BatchGate for SharedBatches<M> {
-    async fn enter(&self) -> Result<Box<dyn Send>, Outcome> {
+    async fn enter(&self, messages: usize) -> Result<Box<dyn Send>, Outcome> {
         let give_up_at = now() + BATCH_WAIT_MAX;
         while now() < give_up_at && !self.stopping.is_cancelled() {
             let room = self.slots.shared_room.notified();
-            match self.slots.with(|capacity, now| capacity.start_batch(&self.plugin, now)) {
-                Ok(()) => return Ok(Box::new(BatchPermit(self.slots.clone(), self.plugin.clone()))),
+            match self.slots.with(|capacity, now| capacity.start_batch(&self.plugin, messages, now)) {
+                Ok(()) => {
+                    return Ok(Box::new(BatchPermit {
+                        slots: self.slots.clone(),
+                        plugin: self.plugin.clone(),
+                        messages,
+                    }));
+                }
                 Err(at) => timeout_at(at.unwrap_or(give_up_at).into(), room).await.ok(),
             };
         }
@@ -238,7 +248,7 @@ impl<M: Work> BatchGate for SharedBatches<M> {
 
 impl<M: Work> Drop for BatchPermit<M> {
     fn drop(&mut self) {
-        self.0.with(|capacity, now| capacity.finish_batch(&self.1, now));
-        self.0.shared_room.notify_waiters();
+        self.slots.with(|capacity, now| capacity.finish_batch(&self.plugin, self.messages, now));
+        self.slots.shared_room.notify_waiters();
     }
 }

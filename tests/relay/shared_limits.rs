@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use outboxd_test_support::docs::block;
+use outboxd_test_support::http::wait_until;
 use outboxd_test_support::process::SIGHUP;
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::sql::{execute, number};
@@ -91,8 +92,9 @@ fn three_relays_keep_one_concurrency_and_a_dead_relays_slots_return(stage: Stage
 fn an_unknown_limit_starts_nothing_and_sighup_adds_and_changes_it(stage: Stage) {
     let receiver = install(&stage);
     publish(&stage, 10);
-    let relay = stage.relay();
+    let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
     relay.wait_for_log("outboxd.toml has no [limits.stripe]");
+    wait_until(&relay.admin(), "/", "Plugin charges starts nothing, because its shared limit stripe is unavailable.");
 
     for (rate, before, after) in [("1/h", 0, 1), ("1000/s", 1, 10)] {
         stage.wait_until(&stage.publish("other", "1"), "delivered");

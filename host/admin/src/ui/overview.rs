@@ -29,8 +29,9 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     let (topics, loaded, brokers) = (by_need(&admin, &shown), (admin.plugins)(), admin.brokers.list());
     let scheduled = crate::schedules::list(&admin).await;
     let orphans = orphans::list(&admin, &loaded).await;
+    let limits = plugins::statuses(&admin);
     let body = html! {
-        div #live-verdict data-live { (verdict(&admin.snapshot.load(), admin.recent.why_stopped(), &topics, &loaded, &brokers, &hour.activity)) }
+        div #live-verdict data-live { (verdict(&admin.snapshot.load(), admin.recent.why_stopped(), &topics, &loaded, &limits, &brokers, &hour.activity)) }
         section #live-activity data-live aria-labelledby="activity" {
             div.head {
                 h2 #activity { "Activity" }
@@ -52,7 +53,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         (brokers::section(&brokers))
         section aria-labelledby="plugins" {
             div.head { h2 #plugins { "Plugins on this relay" } a.button href=(url("/try")) { "Try a plugin…" } }
-            div #live-plugins data-live { (orphans) (plugins::list(&loaded, &plugins::statuses(&admin))) }
+            div #live-plugins data-live { (orphans) (plugins::list(&loaded, &limits)) }
         }
     };
     Ok(Page::new("Overview", body))

@@ -1,6 +1,7 @@
 //! The first line of the overview: whether the outbox is healthy, and if not, each problem with a link to its details.
 
 use maud::{Markup, html};
+use outboxd_base::plugins::{Account, PluginStatus};
 use outboxd_base::times::span;
 use outboxd_brokers::BrokerInfo;
 use outboxd_plugin::PluginInfo;
@@ -31,6 +32,7 @@ pub fn verdict(
     why_stopped: Option<String>,
     topics: &[Topic],
     plugins: &[PluginInfo],
+    limits: &[PluginStatus],
     brokers: &[BrokerInfo],
     hour: &Activity,
 ) -> Markup {
@@ -40,7 +42,7 @@ pub fn verdict(
     );
     problems.extend(of_brokers(brokers));
     problems.extend(topics.iter().flat_map(|topic| of_topic(topic, hour)));
-    problems.extend(of_plugins(plugins));
+    problems.extend(of_plugins(plugins).chain(of_limits(limits)));
     let hint = html! {
         @match snapshot.counted_at {
             Some(at) => { "Counted " (span(at.elapsed().as_secs() * 1000)) " ago." },
@@ -62,6 +64,14 @@ pub fn of_plugins(plugins: &[PluginInfo]) -> impl Iterator<Item = Finding> {
     let loading = plugins.iter().filter(|plugin| plugin.is_loading());
     let loading = loading.map(|plugin| format!("Plugin {} is still loading.", plugin.name));
     lines.chain(loading).chain(none).map(|line| (line, Some("/#plugins".into())))
+}
+
+pub fn of_limits(limits: &[PluginStatus]) -> impl Iterator<Item = Finding> {
+    limits.iter().filter_map(|status| {
+        let Some(Account::Shared { name, problem: Some(_) }) = &status.waits_for else { return None };
+        let line = format!("Plugin {} starts nothing, because its shared limit {name} is unavailable.", status.plugin);
+        Some((line, Some("/#plugins".into())))
+    })
 }
 
 pub fn panel(problems: &[Finding], is_counted: bool, hint: Markup) -> Markup {

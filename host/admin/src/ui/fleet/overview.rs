@@ -41,7 +41,7 @@ pub async fn show(
     let mut outboxes: Vec<OutboxStatus> = selection.outboxes.iter().map(|outbox| outbox.status()).collect();
     let mut problems: Vec<Finding> = selection.problems.iter().map(|line| (sentence(line) + ".", None)).collect();
     problems.extend(summary(&outboxes));
-    problems.extend(status::of_brokers(&brokers).chain(status::of_plugins(&loaded)));
+    problems.extend(status::of_brokers(&brokers).chain(status::of_plugins(&loaded)).chain(status::of_limits(&limits)));
     let hint = html! { "Outboxes: " (number(outboxes.len() as u64)) "." };
     outboxes.retain(|outbox| outbox.name.to_lowercase().contains(&name.unwrap_or_default().to_lowercase()));
     outboxes.sort_by_key(|one| Reverse((one.error.is_some(), one.stuck_topics > 0, one.dead > 0, is_late(one))));

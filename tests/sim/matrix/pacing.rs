@@ -80,6 +80,13 @@ async fn a_backlog_waits_in_the_table_and_continues_after_a_restart() {
 }
 
 #[test]
+fn batches_wait_in_the_table_until_their_turn_and_return_full() {
+    let figures = simulate(run(Cell { shape: Shape::Batches, ..Cell::of("trickle-ra") }));
+
+    assert!(figures.p99 < 150.0 && figures.holds <= 3.0, "{figures:?}");
+}
+
+#[test]
 fn a_throttled_call_uses_no_attempt_while_its_destination_accepts_others() {
     for shape in SHAPES {
         let figures = simulate(async {
@@ -124,17 +131,21 @@ async fn a_single_run_waits_for_the_messages_that_an_earlier_one_has_held_back()
     assert!(state.holds > 400 && state.lateness.len() > 380, "{} were delivered", state.lateness.len());
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_single_run_ends_during_an_outage_and_the_next_one_delivers_its_retries() {
-    let (target, store) = backlog(Cell { messages: 200, ..Cell::of("outage") }).await;
-    let relay = || process(vec![route("shop", &target)], &Dice::new(1)).relay(store.clone(), None);
+#[test]
+fn a_single_run_ends_during_an_outage_and_the_next_one_delivers_its_retries() {
+    for shape in [Shape::Plain, Shape::Batches] {
+        simulate(async {
+            let (target, store) = backlog(Cell { shape, messages: 200, ..Cell::of("outage") }).await;
+            let relay = || process(vec![route("shop", &target)], &Dice::new(1)).relay(store.clone(), None);
 
-    relay().run_once(CancellationToken::new()).await.unwrap();
+            relay().run_once(CancellationToken::new()).await.unwrap();
 
-    assert!(target.started.elapsed() < 150 * SECOND, "{:?}", target.started.elapsed());
-    sleep(130 * SECOND).await;
-    relay().run_once(CancellationToken::new()).await.unwrap();
-    assert_eq!(target.state().lateness.len(), 200);
+            assert!(target.started.elapsed() < 150 * SECOND, "{shape:?}: {:?}", target.started.elapsed());
+            sleep(130 * SECOND).await;
+            relay().run_once(CancellationToken::new()).await.unwrap();
+            assert_eq!(target.state().lateness.len(), 200, "{shape:?}");
+        });
+    }
 }
 
 #[test]

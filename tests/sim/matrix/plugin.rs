@@ -139,7 +139,7 @@ impl Plugin {
             biased;
             response = send => response,
             () = pacing.held_back() => {
-                self.target.state().holds += 1;
+                self.target.state().holds += numbers.len();
                 Response { status: None, retry_after: None }
             }
         };

@@ -197,10 +197,11 @@ impl State {
 }
 
 impl Server {
-    /// Quotas are 10 a second, or 300 a minute. The error is the time until the next request is allowed.
+    /// Quotas are 1 or 10 a second, or 300 a minute. The error is the time until the next request is allowed.
     fn check_quota(&mut self, kind: &str, phase: f64, now: f64) -> Result<(), f64> {
         let (period, quota) = match kind {
             "second" | "lockout" => (1.0, 10),
+            "trickle" => (1.0, 1),
             "minute" => (60.0, 300),
             "bucket" if self.locked_until > now + 0.9 => return Err(1.0),
             _ => {

@@ -172,7 +172,11 @@ impl<M> Capacity<M> {
             shared.zip(slot.shared_start.clone()).into_iter().for_each(|(shared, start)| shared.refund(start));
         }
         if let Finished::HeldBack(message, pace) = finished {
-            let overflow = plugin.held_back.push(pace, Queued { message, facts: slot.facts, since: now }, now);
+            let queued = Queued { message, facts: slot.facts, since: now };
+            let overflow = match plugin.batch_load() {
+                Some(load) => Some(plugin.held_back.schedule_batched(pace, queued, load.per_call, now)),
+                None => plugin.held_back.push(pace, queued, now),
+            };
             self.to_release.extend(overflow.map(Released::HeldBack));
         }
         if plugin.has_room(now) {

@@ -1,7 +1,7 @@
 //! The messages of one plugin that wait in memory for their turn at a paced destination.
 //!
 //! Only the next few seconds' worth stay here, because a leased message ignores a pause, and loses an attempt in a crash.
-//! The others go back to the table, and are woken when a line runs short.
+//! The others go back to the table, and are woken when a line runs short. Batches have no line, since they wait in their slots.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -30,7 +30,7 @@ pub struct HeldBack<M> {
     /// A sorted map, so that a simulation can be replayed.
     lines: BTreeMap<Dependency, Line<M>>,
     /// When the last released message of each pace is expected to have its turn.
-    horizons: BTreeMap<Dependency, Instant>,
+    horizons: BTreeMap<Dependency, Horizon>,
     messages: usize,
     bytes: usize,
 }
@@ -41,6 +41,12 @@ pub struct Overflow<M> {
     /// Its pace, or for a retry the twin of that, so that retries are woken separately.
     pub pace: Dependency,
     pub due_in: Duration,
+}
+
+struct Horizon {
+    turn: Instant,
+    /// How many more messages fit into the batch that has this turn.
+    room: usize,
 }
 
 struct Line<M> {
@@ -105,6 +111,26 @@ impl<M> HeldBack<M> {
         Some(self.overflow(pace, leaving, now))
     }
 
+    /// Releases a message of a batch until its turn. It shares that with others, so that they return as a full batch.
+    pub fn schedule_batched(
+        &mut self,
+        pace: Dependency,
+        queued: Queued<M>,
+        per_call: usize,
+        now: Instant,
+    ) -> Overflow<M> {
+        self.horizons.retain(|_, horizon| horizon.turn > now);
+        let step = self.interval(pace);
+        let next_turn = self.paces.get(pace).map_or(now, |pace| pace.turn(now));
+        let pace = if queued.facts.is_retry { pace.twin() } else { pace };
+        let horizon = self.horizons.entry(pace).or_insert(Horizon { turn: next_turn, room: per_call });
+        if horizon.room == 0 {
+            *horizon = Horizon { turn: (horizon.turn + step).min(now + HOLD_MAX), room: per_call };
+        }
+        horizon.room -= 1;
+        Overflow { message: queued.message, pace, due_in: horizon.turn - now }
+    }
+
     /// Returns the earliest turn of a line, and its pace.
     pub fn next_turn(&self, may_retry: bool, now: Instant) -> Option<(Instant, Dependency)> {
         let turn = |(id, line): (&Dependency, &Line<M>)| {
@@ -136,7 +162,7 @@ impl<M> HeldBack<M> {
                 }
             }
         }
-        self.horizons.retain(|_, horizon| *horizon > now);
+        self.horizons.retain(|_, horizon| horizon.turn > now);
         removed.into_iter().map(|(pace, queued)| self.overflow(pace, queued, now)).collect()
     }
 
@@ -144,14 +170,18 @@ impl<M> HeldBack<M> {
         self.lines.values().flat_map(Line::heads).map(|queued| queued.since).min()
     }
 
-    /// Returns how many messages to wake for the pace of an [`Overflow`], or `None` if that slows nothing.
-    pub fn wanted(&self, cause: Dependency, now: Instant) -> Option<usize> {
+    /// Returns how many messages to wake for the pace of an [`Overflow`], or `None` if that slows nothing. `per_call` is the
+    /// size of the plugin's batches.
+    pub fn wanted(&self, cause: Dependency, per_call: Option<usize>, now: Instant) -> Option<usize> {
         let (pace, kind) =
             if self.paces.get(cause).is_some() { (cause, Kind::Woken) } else { (cause.twin(), Kind::Retry) };
-        self.paces.get(pace).filter(|pace| pace.is_active(now))?;
+        let is_idle = self.paces.get(pace).filter(|pace| pace.is_active(now))?.turn(now) <= now;
+        let turns = self.turns_per_second(pace);
+        if let Some(per_call) = per_call {
+            return Some(if is_idle { per_call * turns.div_ceil(8) } else { 0 });
+        }
         let waiting = |kind: Kind| self.lines.get(&pace).map_or(0, |line| line.queues[kind as usize].len());
         let ahead = waiting(Kind::New) + if kind == Kind::Retry { waiting(Kind::Woken) } else { 0 };
-        let turns = self.turns_per_second(pace);
         let enough = if ahead > turns / 4 { turns.div_ceil(8) } else { turns };
         let has_room = self.messages < MESSAGES_MAX / 2 && self.bytes < BYTES_MAX / 2;
         Some(if has_room && waiting(kind) <= enough / 2 { enough - waiting(kind) } else { 0 })
@@ -174,9 +204,9 @@ impl<M> HeldBack<M> {
         self.count_removal(pace, &queued);
         let step = 3 * self.interval(pace);
         let pace = if queued.facts.is_retry { pace.twin() } else { pace };
-        let horizon = self.horizons.entry(pace).or_insert(now);
-        *horizon = (now.max(*horizon) + step).min(now + HOLD_MAX);
-        Overflow { message: queued.message, pace, due_in: RELEASED_FOR_MIN + (*horizon - now) }
+        let horizon = self.horizons.entry(pace).or_insert(Horizon { turn: now, room: 0 });
+        horizon.turn = (now.max(horizon.turn) + step).min(now + HOLD_MAX);
+        Overflow { message: queued.message, pace, due_in: RELEASED_FOR_MIN + (horizon.turn - now) }
     }
 
     fn count_removal(&mut self, pace: Dependency, queued: &Queued<M>) {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use outboxd_base::plugins::{Account, PluginLimits};
 use outboxd_core::Bucket;
 use outboxd_core::concurrency::{AutomaticSlots, Restraint};
-use outboxd_core::failure::retry_slots;
+use outboxd_core::failure::{Dependency, retry_slots};
 use outboxd_core::pacing::{Reply, Ticket};
 
 use super::batches::{BatchLoad, BatchSize};
@@ -97,6 +97,11 @@ impl<M> PluginAccount<M> {
     /// Returns its load if it takes batches. Its first claim is that of any plugin, since no message's size is known.
     pub fn batch_load(&self) -> Option<BatchLoad> {
         Some(self.batch?.load(self.slots(), self.messages()))
+    }
+
+    /// Returns how many messages to wake for the pace of an [`super::Overflow`], or `None` if that slows nothing.
+    pub fn wanted(&self, cause: Dependency, now: Instant) -> Option<usize> {
+        self.held_back.wanted(cause, self.batch_load().map(|load| load.per_call), now)
     }
 
     /// Returns how many messages may queue. Under a rate limit, they would only wait.

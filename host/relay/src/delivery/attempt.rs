@@ -101,11 +101,10 @@ impl Attempts {
         let mut attempted = self.call(&leased, route, worker).await;
         if let Paced::HeldBack(pace) = attempted.result.paced {
             metrics::counter!("outboxd_held_back_total", "plugin" => route.plugin.clone()).increment(1);
-            if route.limits.batch.is_none() {
-                leased.buffer_slot = None;
-                return Finished::HeldBack(leased, pace);
-            }
-            attempted.held_back = Some((pace, route.policy.pause));
+            let carryover = &mut leased.previous.carryover;
+            carryover.batch_max = attempted.result.batch_max.or(carryover.batch_max);
+            leased.buffer_slot = None;
+            return Finished::HeldBack(leased, pace);
         }
         let finished = attempted.end(&leased).map_or(Finished::NotCalled, Finished::Called);
         if !attempted.result.handled.follow_ups.is_empty() {

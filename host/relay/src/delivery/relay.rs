@@ -374,9 +374,8 @@ impl Relay {
         background.spawn(batcher.run(self.settings.lease, end.clone()).in_current_span());
         let stopping = CancellationToken::new();
         let slots = self.shared.slots.clone();
-        let wanted = move |plugin: &str, pace| {
-            slots.with(|capacity, now| capacity.plugins.get(plugin)?.held_back.wanted(pace, now))
-        };
+        let wanted =
+            move |plugin: &str, pace| slots.with(|capacity, now| capacity.plugins.get(plugin)?.wanted(pace, now));
         // Each of those retries would fail and return to the line, so a single run would last as long as the outage.
         let slots = self.shared.slots.clone();
         let is_left = move |plugin: &str, pace| {

@@ -6,7 +6,8 @@ use std::time::Duration;
 use outboxd_core::{OnDead, Order};
 
 /// A target's name is its kind and its flags. "ra" sends `Retry-After`. "head" puts as many refused messages first. "hidden"
-/// tenants have no path or key of their own. With "unique", every message has its own key.
+/// tenants have no path or key of their own. With "unique", every message has its own key. A "late" refusal takes as long
+/// as a call.
 const TARGETS: &str = "unlimited queues four second-ra second minute-ra minute lockout-ra lockout blip-ra third tenant-503 \
     tenant-ra tenant-head-503 tenant-head-ra outage slower bucket second-ra-unique half-429 most tenant-hidden-ra \
     tenant-hidden-head-ra chokes laggards second-ra-twice";

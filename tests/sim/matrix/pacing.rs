@@ -28,6 +28,7 @@ fn backlogs_meet_their_goals_for_lateness_and_refusals() {
         (Cell::of("four"), 75.0, 0.4),
         (Cell { relays: 3, ..Cell::of("second-ra") }, 130.0, 1.4),
         (Cell::of("second-ra-unique"), 130.0, 1.4),
+        (Cell { call: 0.3, slots: Some(64), messages: 500, ..Cell::of("second-late") }, 130.0, 1.8),
         (Cell::of("minute-ra"), 250.0, 1.2),
         (Cell { call: 20.0, ..Cell::of("blip-ra") }, 300.0, f64::MAX),
         (Cell::of("third"), 25.0, f64::MAX),
@@ -81,9 +82,9 @@ async fn a_backlog_waits_in_the_table_and_continues_after_a_restart() {
 
 #[test]
 fn batches_wait_in_the_table_until_their_turn_and_return_full() {
-    let figures = simulate(run(Cell { shape: Shape::Batches, ..Cell::of("trickle-ra") }));
+    let figures = simulate(run(Cell { shape: Shape::Batches, messages: 600, ..Cell::of("trickle-ra") }));
 
-    assert!(figures.p99 < 150.0 && figures.holds <= 3.0, "{figures:?}");
+    assert!(figures.p99 < 100.0 && figures.holds <= 3.0, "{figures:?}");
 }
 
 #[test]

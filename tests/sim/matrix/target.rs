@@ -99,7 +99,8 @@ impl Target {
         let now = self.started.elapsed().as_secs_f64();
         let is_bad = numbers.iter().all(|number| self.is_bad(*number));
         let admitted = self.state().admit(&self.cell, &self.messages[numbers[0]], numbers.len(), is_bad, now);
-        let took = admitted.map_or(PROMPT, |(queued, work)| Duration::from_secs_f64(queued + work));
+        let refusal = if self.cell.has("late") { Duration::from_secs_f64(self.cell.call) } else { PROMPT };
+        let took = admitted.map_or(refusal, |(queued, work)| Duration::from_secs_f64(queued + work));
         sleep(took.min(self.cell.timeout())).await;
         let mut state = self.state();
         state.in_flight -= 1;

@@ -17,6 +17,9 @@ const THROTTLED_POINTS: f64 = 3.0;
 const BUSY_POINTS: f64 = 1.5;
 /// Refusals of requests that started together add at most this many points, which makes the gap four times as long.
 const RISE_MAX: f64 = 15.0;
+/// If more requests than this start before a refusal returns, each counts for less. The score would otherwise lose its points
+/// before the refusals restore them, and the gap would swing between far too short and too long.
+const UNANSWERED_MAX: f64 = 3.0;
 /// A target may refuse regardless of the load. So the gap is lifted after this time, and then ever more rarely.
 const FIRST_TEST_AFTER: Duration = Duration::from_secs(10);
 /// A test has a score of its own. It lasts while a third of its requests are accepted.
@@ -37,6 +40,8 @@ pub struct Pace {
     pub(super) in_flight: InFlight,
     /// How long the last accepted request took.
     duration: Duration,
+    /// How long the last refused request took.
+    refusal_duration: Duration,
 }
 
 /// A request in flight.
@@ -44,6 +49,8 @@ pub struct Pace {
 pub(super) struct Request {
     number: u64,
     score: f64,
+    /// How much it counts for the score, up to 1.
+    weight: f64,
     at: Instant,
 }
 
@@ -60,6 +67,7 @@ impl Pace {
             test_after: FIRST_TEST_AFTER,
             in_flight: InFlight::default(),
             duration: FORGET,
+            refusal_duration: Duration::ZERO,
         }
     }
 
@@ -94,6 +102,14 @@ impl Pace {
         GAP_MIN.mul_f64(GAP_GROWTH.powf(self.score.max(0.0)))
     }
 
+    fn weight(&self) -> f64 {
+        if self.score <= 0.0 || self.test_score.is_some() {
+            return 1.0;
+        }
+        let unanswered = self.refusal_duration.div_duration_f64(self.gap()).min(self.in_flight.count() as f64);
+        (UNANSWERED_MAX / unanswered).min(1.0)
+    }
+
     /// The plugin's `slots` bound the credit that covers chance refusals among the requests in flight.
     pub(super) fn start(&mut self, slots: usize, wait: Duration, now: Instant) -> Request {
         let at = now + wait;
@@ -102,14 +118,16 @@ impl Pace {
             self.score = self.score.min(0.0);
             self.test_score = None;
         }
+        let weight = self.weight();
         let score = self.test_score.as_mut().unwrap_or(&mut self.score);
-        *score = (*score - 1.0).max(-(slots as f64));
-        Request { number: self.in_flight.start(), score: self.score, at }
+        *score = (*score - weight).max(-(slots as f64));
+        Request { number: self.in_flight.start(), score: self.score, weight, at }
     }
 
     pub(super) fn end(&mut self, request: Request, reply: Reply, now: Instant) {
         self.in_flight.end(request.number, reply, now);
         if reply.is_refusal() {
+            self.refusal_duration = now.saturating_duration_since(request.at);
             self.slow_down(request, reply, now);
         } else if reply == Reply::Accepted {
             self.accepted_at = Some(now);
@@ -133,7 +151,7 @@ impl Pace {
         }
         let points = if reply == Reply::Throttled { THROTTLED_POINTS } else { BUSY_POINTS };
         let ceiling = (request.score.max(0.0) + RISE_MAX).min(SCORE_MAX);
-        self.score = self.score.max((self.score + points).min(ceiling));
+        self.score = self.score.max((self.score + request.weight * points).min(ceiling));
         self.next_test.get_or_insert(now + self.test_after);
     }
 }

@@ -28,6 +28,7 @@ fn backlogs_meet_their_goals_for_lateness_and_refusals() {
         (Cell::of("four"), 75.0, 0.4),
         (Cell { relays: 3, ..Cell::of("second-ra") }, 130.0, 1.4),
         (Cell::of("second-ra-unique"), 130.0, 1.4),
+        (Cell { call: 0.3, slots: Some(64), messages: 500, ..Cell::of("second-late") }, 130.0, 1.8),
         (Cell::of("minute-ra"), 250.0, 1.2),
         (Cell { call: 20.0, ..Cell::of("blip-ra") }, 300.0, f64::MAX),
         (Cell::of("third"), 25.0, f64::MAX),
@@ -80,6 +81,13 @@ async fn a_backlog_waits_in_the_table_and_continues_after_a_restart() {
 }
 
 #[test]
+fn batches_wait_in_the_table_until_their_turn_and_return_full() {
+    let figures = simulate(run(Cell { shape: Shape::Batches, messages: 600, ..Cell::of("trickle-ra") }));
+
+    assert!(figures.p99 < 100.0 && figures.holds <= 3.0, "{figures:?}");
+}
+
+#[test]
 fn a_throttled_call_uses_no_attempt_while_its_destination_accepts_others() {
     for shape in SHAPES {
         let figures = simulate(async {
@@ -122,6 +130,23 @@ async fn a_single_run_waits_for_the_messages_that_an_earlier_one_has_held_back()
 
     let state = target.state();
     assert!(state.holds > 400 && state.lateness.len() > 380, "{} were delivered", state.lateness.len());
+}
+
+#[test]
+fn a_single_run_ends_during_an_outage_and_the_next_one_delivers_its_retries() {
+    for shape in [Shape::Plain, Shape::Batches] {
+        simulate(async {
+            let (target, store) = backlog(Cell { shape, messages: 200, ..Cell::of("outage") }).await;
+            let relay = || process(vec![route("shop", &target)], &Dice::new(1)).relay(store.clone(), None);
+
+            relay().run_once(CancellationToken::new()).await.unwrap();
+
+            assert!(target.started.elapsed() < 150 * SECOND, "{shape:?}: {:?}", target.started.elapsed());
+            sleep(130 * SECOND).await;
+            relay().run_once(CancellationToken::new()).await.unwrap();
+            assert_eq!(target.state().lateness.len(), 200, "{shape:?}");
+        });
+    }
 }
 
 #[test]

@@ -99,7 +99,8 @@ impl Target {
         let now = self.started.elapsed().as_secs_f64();
         let is_bad = numbers.iter().all(|number| self.is_bad(*number));
         let admitted = self.state().admit(&self.cell, &self.messages[numbers[0]], numbers.len(), is_bad, now);
-        let took = admitted.map_or(PROMPT, |(queued, work)| Duration::from_secs_f64(queued + work));
+        let refusal = if self.cell.has("late") { Duration::from_secs_f64(self.cell.call) } else { PROMPT };
+        let took = admitted.map_or(refusal, |(queued, work)| Duration::from_secs_f64(queued + work));
         sleep(took.min(self.cell.timeout())).await;
         let mut state = self.state();
         state.in_flight -= 1;
@@ -197,10 +198,11 @@ impl State {
 }
 
 impl Server {
-    /// Quotas are 10 a second, or 300 a minute. The error is the time until the next request is allowed.
+    /// Quotas are 1 or 10 a second, or 300 a minute. The error is the time until the next request is allowed.
     fn check_quota(&mut self, kind: &str, phase: f64, now: f64) -> Result<(), f64> {
         let (period, quota) = match kind {
             "second" | "lockout" => (1.0, 10),
+            "trickle" => (1.0, 1),
             "minute" => (60.0, 300),
             "bucket" if self.locked_until > now + 0.9 => return Err(1.0),
             _ => {

@@ -3,8 +3,6 @@
 //! It is stored inside the attempt's entry of the history, whose unknown fields released relays ignore. Every delivered
 //! message pays for it, so fields with their default are left out. All text is already redacted.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 /// Ends a text of which only the start was kept.
@@ -38,6 +36,9 @@ pub struct Exchange {
     /// The number of the checkpoint that it followed.
     #[serde(skip_serializing_if = "is_default")]
     pub step: u32,
+    /// The handler made it before it read its checkpoint, so it repeats it whichever step it resumes from.
+    #[serde(skip_serializing_if = "is_default")]
+    pub prelude: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub ms: u64,
     #[serde(skip_serializing_if = "is_default")]
@@ -77,7 +78,7 @@ pub struct Content {
     #[serde(skip_serializing_if = "is_default")]
     pub id: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
-    pub headers: BTreeMap<String, String>,
+    pub headers: Headers,
     #[serde(skip_serializing_if = "is_default")]
     pub body: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
@@ -88,8 +89,12 @@ pub struct Content {
     #[serde(skip_serializing_if = "is_default")]
     pub payload: Option<u32>,
     #[serde(skip_serializing_if = "is_default")]
-    pub response_headers: BTreeMap<String, String>,
+    pub response_headers: Headers,
 }
+
+/// Names with their values. As a JSON object, a response's `result: delivered` would pass for a delivery, because relays search a
+/// history on SQLite as text.
+pub type Headers = Vec<(String, String)>;
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
@@ -222,7 +227,7 @@ fn json_bytes<'a>(texts: impl Iterator<Item = &'a String>) -> usize {
         ..0x20 => 6,
         _ => 1,
     };
-    texts.map(|text| 3 + text.bytes().map(escaped).sum::<usize>()).sum()
+    texts.map(|text| 4 + text.bytes().map(escaped).sum::<usize>()).sum()
 }
 
 #[cfg(test)]

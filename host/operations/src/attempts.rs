@@ -180,8 +180,8 @@ impl RecordedExchange {
                 body_cut: content.body_cut || content.payload.is_some() && !body_is_payload,
                 key: content.key,
                 id: content.id,
-                headers: content.headers,
-                response_headers: content.response_headers,
+                headers: content.headers.into_iter().collect(),
+                response_headers: content.response_headers.into_iter().collect(),
             }
         });
         RecordedExchange {

@@ -84,7 +84,9 @@ pub async fn compare(
     for &id in ids {
         let compared = match Recording::load(store, id).await? {
             Some(recording) => {
-                compare_one(old, new, id, &recording, &Playback::load(store, id, &recording).await?).await
+                let playback = Playback::from_start(store, id, &recording.message).await?;
+                // From its checkpoint, neither version would run the earlier steps.
+                compare_one(old, new, id, &Recording { checkpoint: None, ..recording }, &playback).await
             }
             None => Err("there is no such message".into()),
         };
@@ -142,6 +144,9 @@ async fn compare_one(
         None if uses_tcp => Err("raw TCP is not recorded".into()),
         None if summary.state == "delivered" && old.invoked.outcome != Outcome::Success => {
             Err("the message was delivered, but both versions fail with its record".into())
+        }
+        None if requests(&old, usize::MAX).len() < playback.replies.len() => {
+            Err("neither version makes all the requests that were recorded".into())
         }
         None => Ok(differences),
     }

@@ -1,6 +1,6 @@
 //! A whole erasure, as the CLI and the API run it: the matching messages, the events about their deaths, and their remnants.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_core::endpoint_rules::TENANT_HEADER;
 use outboxd_core::{Lineage, MessageId};
@@ -130,7 +130,7 @@ impl ErasePlan {
             for event in Linked::load(store, ids, Extent::CAUSES).await? {
                 let Some(dead) = Lineage::dead_letter_of(|name| event.header(name)) else { continue };
                 let is_about_a_match = matches.contains(&dead)
-                    || payloads.get(&event.id).is_some_and(|payload| self.describes_a_match(payload));
+                    || payloads.get(&event.id).is_some_and(|payload| self.describes_a_match(payload, matches));
                 if is_about_a_match && !matches.contains(&event.id) {
                     events.push(event.id);
                 }
@@ -139,14 +139,19 @@ impl ErasePlan {
         Ok(events)
     }
 
-    /// Retention may have deleted the dead letter, but its event still names its topic, key and tenant.
-    fn describes_a_match(&self, payload: &[u8]) -> bool {
+    /// Retention may have deleted the dead letter, but its event still names its topic, key and tenant. For an endpoint's copy
+    /// those aren't the original's, so its ID decides.
+    fn describes_a_match(&self, payload: &[u8], matches: &BTreeSet<MessageId>) -> bool {
         let event: Value = serde_json::from_slice(payload).unwrap_or_default();
         let field = |name: &str| event["data"][name].as_str();
         let headers = Vec::from_iter(field("tenant").map(|tenant| (TENANT_HEADER.into(), tenant.into())));
-        let others = Search { topics: vec![], keys: vec![], ..self.filter.search.clone() };
-        others == Search::default()
-            && field("topic").is_some_and(|topic| self.filter.matches(topic, field("key"), &headers))
+        let search = &self.filter.search;
+        let others = Search { topics: vec![], keys: vec![], headers: BTreeMap::new(), ..search.clone() };
+        let is_copy_of_a_match =
+            field("message_id").and_then(|id| id.parse().ok()).is_some_and(|id| matches.contains(&MessageId(id)));
+        let is_match = search.headers.is_empty()
+            && field("topic").is_some_and(|topic| self.filter.matches(topic, field("key"), &headers));
+        others == Search::default() && (is_copy_of_a_match || is_match)
     }
 
     /// Names the filters. The audit log must not keep their values.

@@ -71,7 +71,10 @@ impl<'a> Field<'a> {
     }
 
     fn matches(&self, payload: &[u8]) -> bool {
-        serde_json::from_slice(payload).is_ok_and(|json| self.is_at(json, self.path, 0))
+        let Ok(json) = serde_json::from_slice(payload) else { return false };
+        // JavaScript writes `items[0]`, and a comparison shows `items[]`.
+        let dotted = || self.path.replace("[]", "").replace('[', ".").replace(']', "");
+        self.is_at(json, self.path, 0) || self.path.contains('[') && self.is_at(json, &dotted(), 0)
     }
 
     /// In an array, the path continues in the element that it numbers, or else in any.

@@ -12,6 +12,7 @@ pub mod actor;
 mod anonymize;
 #[doc(hidden)]
 pub mod attempts;
+mod audit_filters;
 pub mod bulk;
 pub mod causes;
 #[doc(hidden)]

@@ -1,15 +1,17 @@
 //! Erases what outboxd has derived from erased messages, outside their own rows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use outboxd_core::{Lineage, MessageId, reason_of_quoting_cause};
 use outboxd_store::{Extent, Intervention, OutboxAdmin, Period, Remnant, StoreError};
+use serde_json::json;
 use uuid::Uuid;
 
 use super::activity::Activity;
+use super::audit_filters::AuditFilters;
 use super::causes::causes;
 use super::erase::Erasure;
-use super::fields::{Field, PAYLOADS_AT_ONCE};
+use super::fields::PAYLOADS_AT_ONCE;
 use super::find::COUNT_MAX;
 use super::format::short_id;
 use super::linked::Linked;
@@ -39,12 +41,10 @@ pub(super) struct Remnants {
     /// The filter is about somebody, not only about a topic. Keys and the audit log are left alone otherwise.
     is_personal: bool,
     keys: BTreeSet<String>,
-    headers: BTreeSet<String>,
     endpoints: BTreeSet<String>,
     replaced: Vec<MessageId>,
     audit_log: Vec<Intervention>,
-    /// The texts that operators have searched for, in lower case, which no erased message has contained so far.
-    unrelated_texts: BTreeSet<String>,
+    audit_filters: AuditFilters,
 }
 
 impl Remnants {
@@ -58,10 +58,9 @@ impl Remnants {
             Err(StoreError::Broken(_)) => Vec::new(),
             entries => entries?,
         };
-        let filters = audit_log.iter().flat_map(|entry| filters(&entry.what));
-        let unrelated_texts = filters.filter_map(|filter| filter.searched_text()).collect();
-        let headers = search.headers.values().cloned().collect();
-        Ok(Remnants { is_personal: true, keys, headers, audit_log, unrelated_texts, ..Remnants::default() })
+        let mut audit_filters = AuditFilters::of(audit_log.iter().map(|entry| entry.what.as_str()));
+        audit_filters.note_names(keys.iter().chain(search.headers.values()));
+        Ok(Remnants { is_personal: true, keys, audit_log, audit_filters, ..Remnants::default() })
     }
 
     pub async fn note(
@@ -71,20 +70,22 @@ impl Remnants {
         owners: &Owners,
     ) -> Result<(), StoreError> {
         self.endpoints.extend(owners.endpoints.iter().cloned());
-        self.keys.extend(owners.keys.iter().filter(|_| self.is_personal).cloned());
+        if self.is_personal {
+            self.keys.extend(owners.keys.iter().cloned());
+            self.audit_filters.note_names(&owners.keys);
+        }
         for ids in ids.chunks(PAYLOADS_AT_ONCE) {
-            if self.unrelated_texts.is_empty() {
+            if !self.audit_filters.needs_content() {
                 break;
             }
+            let mut texts = store.contents()?.dedup_keys(ids).await?;
             for Linked { listed, headers, .. } in Linked::load(store, ids, Extent::ROWS).await? {
-                let headers = headers.iter().map(|(_, value)| value);
-                headers
-                    .chain(&listed.summary.key)
-                    .chain(&listed.summary.last_error)
-                    .for_each(|text| self.note_text(text));
+                texts.push(json!(BTreeMap::from_iter(headers)).to_string());
+                texts.extend(listed.summary.key.into_iter().chain(listed.summary.last_error));
             }
             let payloads = store.contents()?.payloads(ids).await?;
-            payloads.values().for_each(|payload| self.note_text(&String::from_utf8_lossy(payload)));
+            texts.extend(payloads.into_values().map(|payload| String::from_utf8_lossy(&payload).into_owned()));
+            texts.iter().for_each(|text| self.audit_filters.note_content(text));
         }
         Ok(())
     }
@@ -94,19 +95,15 @@ impl Remnants {
         self.replaced.extend(ids);
     }
 
-    fn note_text(&mut self, text: &str) {
-        let text = text.to_lowercase();
-        self.unrelated_texts.retain(|searched| !text.contains(searched));
-    }
-
     /// Returns a warning for each kind of remnant that could not be erased.
     pub async fn erase(&self, store: &dyn OutboxAdmin) -> Vec<String> {
         let keys = Vec::from_iter(self.keys.iter().cloned());
         let endpoints = Vec::from_iter(self.endpoints.iter().cloned());
         let can_replace = store.schema().await.map_or(true, |schema| schema.has_features);
         let replaced = if can_replace { &self.replaced[..] } else { &[] };
-        let rewritten =
-            Vec::from_iter(self.audit_log.iter().filter_map(|entry| Some((&entry.id, self.rewrite(&entry.what)?))));
+        let rewritten = Vec::from_iter(
+            self.audit_log.iter().filter_map(|entry| Some((&entry.id, self.audit_filters.rewrite(&entry.what)?))),
+        );
         let kinds: [(&str, Vec<Remnant>); 5] = [
             ("the keys", keys.chunks(COUNT_MAX).map(Remnant::Keys).collect()),
             ("the replace keys", replaced.chunks(COUNT_MAX).map(Remnant::ReplaceKeys).collect()),
@@ -127,25 +124,6 @@ impl Remnants {
             .filter_map(|(place, result)| Some(format!("data may remain in {place}: {}", result.err()?)))
             .collect()
     }
-
-    /// Returns the description of an entry of the audit log without the erased values, if it has any.
-    fn rewrite(&self, description: &str) -> Option<String> {
-        let is_erased = |filter: &Filter| {
-            let value = match filter.name {
-                "topic" | "state" | "reason" => return false,
-                "header" => filter.value.split_once('=').unwrap_or_default().1,
-                _ => &filter.value,
-            };
-            self.keys.contains(value)
-                || self.headers.contains(value)
-                || filter.searched_text().is_some_and(|text| !self.unrelated_texts.contains(&text))
-        };
-        let erased = filters(description).into_iter().filter(is_erased);
-        let rewritten = erased.fold(description.to_owned(), |text, Filter { name, quoted, .. }| {
-            text.replace(&format!("{name} {quoted}"), &format!("{name} (erased)"))
-        });
-        (rewritten != description).then_some(rewritten)
-    }
 }
 
 async fn erase_all(store: &dyn OutboxAdmin, remnants: Vec<Remnant<'_>>) -> Result<(), StoreError> {
@@ -153,37 +131,6 @@ async fn erase_all(store: &dyn OutboxAdmin, remnants: Vec<Remnant<'_>>) -> Resul
         store.contents()?.erase_remnant(remnant).await?;
     }
     Ok(())
-}
-
-/// A filter in the audit log, such as `key "ann"`.
-struct Filter<'a> {
-    name: &'a str,
-    quoted: &'a str,
-    value: String,
-}
-
-impl Filter<'_> {
-    fn searched_text(&self) -> Option<String> {
-        let text = match self.name {
-            "text" => Field::parse(&self.value).map_or(self.value.clone(), |field| field.value),
-            "cause" => self.value.split_once(": ")?.1.split('#').max_by_key(|part| part.len())?.into(),
-            _ => return None,
-        };
-        Some(text.to_lowercase())
-    }
-}
-
-fn filters(mut description: &str) -> Vec<Filter<'_>> {
-    let mut filters = Vec::new();
-    while let Some(start) = description.find('"') {
-        let (before, rest) = description.split_at(start);
-        let mut strings = serde_json::Deserializer::from_str(rest).into_iter::<String>();
-        let Some(Ok(value)) = strings.next() else { break };
-        let (quoted, rest) = rest.split_at(strings.byte_offset());
-        filters.push(Filter { name: before.split_whitespace().next_back().unwrap_or_default(), quoted, value });
-        description = rest;
-    }
-    filters
 }
 
 /// The causes of the messages that are still dead or failing. A count does not know its messages, so any other cause that

@@ -111,7 +111,7 @@ macro_rules! with_common_names {
             list show kept has_key_index stats waits keys key_wait key_backlog untried spaced ordered_topics applied ping
             stamps stamp unstamp erase redrive retry_now take_back pause resume skip_key pause_key resume_key
             listed statuses checkpoint history keep interventions tallies replay_facts oldest_delivery insert_copies
-            payloads copies set_payload finished_page purge_ids
+            payloads dedup_keys copies set_payload finished_page purge_ids
             counted_causes erase_cause erase_filter erase_endpoint_errors erase_keys erase_replacements
             cancellations cancelled descendants spared cancel_remove cancel_free_keys cancel_expire cancel_record cancel_forget purge_replacements
             schedules register_schedule record_tick publish_tick originals read_limit add_limit write_limit

@@ -156,6 +156,65 @@ fn a_test_case_joins_the_steps_of_several_attempts() {
 }
 
 #[test]
+fn a_test_case_has_the_requests_that_precede_the_reading_of_a_checkpoint() {
+    let stage = Stage::any();
+    let target = Receiver::start();
+    target.script([200, 201, 422, 503, 200, 202].map(Answer::status));
+    manifest(&stage, "plugins/billing", &target, "");
+    let steps =
+        "const expect = (path, status) => { if (o.post(url + path, data).status != status) throw o.cancel(path); };
+        expect('/login', 200);
+        if (!o.saved()) { expect('/customers', 201); o.save(1); }
+        expect('/invoices', 202);";
+    handler(&stage, "plugins/billing", steps);
+    let id = stage.publish("billing", "{}");
+    let statuses = |expected: &str| {
+        let case: Value =
+            serde_json::from_str(&run(&stage, &format!("messages record {id} --expect {expected}"))).unwrap();
+        json!(Vec::from_iter(case["replies"].as_array().unwrap().iter().map(|reply| &reply["status"])))
+    };
+
+    run(&stage, "run --once");
+    assert_eq!(statuses("cancel"), json!([200, 422]));
+    for _ in 0..2 {
+        run(&stage, &format!("redrive {id}"));
+        run(&stage, "run --once");
+    }
+
+    assert_eq!(statuses("success"), json!([200, 201, 202]));
+}
+
+#[test]
+fn a_validation_error_in_latin_1_can_be_read() {
+    let stage = Stage::any();
+    let target = Receiver::start();
+    target.script([Answer::status(422).body([&[b'x'; 1500][..], b" ung\xfcltige IBAN"].concat())]);
+    manifest(&stage, "plugins/orders", &target, &format!("{WEBHOOK}retry.max_attempts = 1"));
+    let id = stage.publish("orders", "{}");
+
+    run(&stage, "run --once");
+
+    assert_contains(&run(&stage, &format!("messages show {id}")), &["ung\u{fffd}ltige IBAN"]);
+}
+
+#[test]
+fn a_response_header_cannot_pass_for_a_delivery() {
+    let stage = Stage::sqlite();
+    let target = Receiver::start();
+    target.script([Answer::status(422).header("result", "delivered")]);
+    manifest(&stage, "plugins/orders", &target, &format!("{WEBHOOK}{FULL}retry.max_attempts = 1"));
+    let id = stage.publish("orders", "{}");
+    run(&stage, "run --once");
+
+    run(&stage, &format!("redrive {id}"));
+    // As if it had been held back. Discarding such a message undoes its replay, if it was ever delivered.
+    execute(&stage.database, "update outbox set reason = 'overload'");
+    run(&stage, &format!("messages discard {id}"));
+
+    assert_eq!(stage.show(&id)["state"], "dead");
+}
+
+#[test]
 fn a_message_of_a_batch_keeps_nothing_of_the_others() {
     let stage = Stage::any();
     let target = Receiver::start();

@@ -12,12 +12,16 @@ const MANIFEST: &str = "subscribe = ['orders']\ngrants.publish = ['billed']\n";
 
 /// Delivers three orders with the old version.
 fn past(response: Value) -> (Stage, Receiver) {
+    past_of(OLD, response)
+}
+
+fn past_of(old: &str, response: Value) -> (Stage, Receiver) {
     let stage = Stage::any();
     let target = Receiver::start();
-    target.answer(move |_| Answer::status(201).body(response.to_string()));
+    target.answer(move |_| Answer::status(201).header("x-next", "page2").body(response.to_string()));
     manifest(&stage, "plugins/billing", &target, MANIFEST);
     manifest(&stage, "new", &target, MANIFEST);
-    handler(&stage, "plugins/billing", OLD);
+    handler(&stage, "plugins/billing", old);
     stage.publish_lines("orders", &["0", "1", "2"].map(String::from));
     run(&stage, "run --once");
     (stage, target)
@@ -61,6 +65,31 @@ fn a_truncated_response_is_never_the_same() {
     let (stage, _target) = past(json!({ "id": 7, "note": "x".repeat(300) }));
 
     assert_contains(&compare(&stage, OLD, 1), &["3 not compared: a response was not recorded whole", "0 same"]);
+}
+
+#[test]
+fn two_redacted_values_are_not_the_same() {
+    let old = "o.post(url + '/use', {}, { 'x-user': o.post(url, {}).json().access_token });";
+    let (stage, _target) = past_of(old, json!({ "access_token": "first-value-1", "refresh_token": "other-value-2" }));
+
+    compare(&stage, old, 0);
+    assert_contains(&compare(&stage, &old.replace("access_", "refresh_"), 1), &["header.x-user` differs in 3 of 3"]);
+}
+
+#[test]
+fn the_steps_before_a_dead_letters_checkpoint_are_compared() {
+    let old = "if (!o.saved()) { o.post(url, { total: data }); o.save(1); } o.post(url, {}); throw o.cancel('no');";
+    let (stage, _target) = past_of(old, json!({}));
+
+    assert_contains(&compare(&stage, &old.replace("data }", "data + 1 }"), 1), &["`body.total` differs in 3 of 3"]);
+}
+
+#[test]
+fn a_request_that_depends_on_an_unrecorded_header_is_never_the_same() {
+    let old = "if ((await fetch(url, { method: 'POST' })).headers.get('x-next')) o.post(url, { total: data });";
+    let (stage, _target) = past_of(old, json!({}));
+
+    assert_contains(&compare(&stage, &old.replace("total", "sum"), 1), &["3 not compared: neither version makes all"]);
 }
 
 #[test]

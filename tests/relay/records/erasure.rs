@@ -11,6 +11,7 @@ use super::*;
 
 crate::on_every_database! {
     no_secret_is_stored_and_an_erasure_leaves_only_a_follow_up,
+    the_audit_log_loses_the_filters_that_found_an_erased_message,
 }
 
 /// Without a digit or an `@`, a cause keeps it as it is.
@@ -122,6 +123,71 @@ fn no_secret_is_stored_and_an_erasure_leaves_only_a_follow_up(stage: Stage) {
     let after = dump(&stage.database);
     let left = Vec::from_iter(after.lines().filter(|row| row.contains(NAME)));
     assert!(!left.is_empty() && left.iter().all(|row| row.contains(" receipts")), "{left:#?}");
+}
+
+#[test]
+fn no_record_has_a_credential_that_a_response_hands_out() {
+    const RESPONSES: [&str; 6] = [
+        "{\n  \"refresh_token\" : \"canary-jackson\"\n}",
+        "<Credentials><SessionToken>canary-in-xml</SessionToken></Credentials>",
+        r#"{"SecretString":"{\"password\":\"canary-nested\"}"}"#,
+        r#"{"private_key":"-----BEGIN PRIVATE KEY-----\ncanary-pem"}"#,
+        r#"{"jwt":"eyJhbGciOiJIUzI1NiJ9.e30.canary-signature"}"#,
+        r#"{"upload":"https://a.example/u/canary0123456789abcdefgh"}"#,
+    ];
+    let stage = Stage::any();
+    let target = Receiver::start();
+    target.answer(|request| {
+        Answer::status(200).body(RESPONSES.get(request.json().as_u64().unwrap() as usize).copied().unwrap_or("ok"))
+    });
+    for (name, record) in [("summary", ""), ("full", FULL)] {
+        manifest(&stage, &format!("plugins/{name}"), &target, record);
+        handler(&stage, &format!("plugins/{name}"), "for (let n = 0; n <= 6; n++) o.post(url, n);");
+        stage.publish(name, "{}");
+    }
+
+    run(&stage, "run --once");
+
+    let stored = dump(&stage.database);
+    assert!(target.count() == 14 && stored.matches("[secret]").count() >= 12 && !stored.contains("canary"), "{stored}");
+}
+
+fn the_audit_log_loses_the_filters_that_found_an_erased_message(stage: Stage) {
+    const KEY: &str = "สมศักดิ์";
+    let payload = json!({ "to": ADDRESS });
+    run(&stage, &format!("publish mail --key {KEY} --dedup-key hi-{NAME} --header cc=@{NAME} --payload {payload}"));
+    for filter in [
+        ["--key", KEY],
+        ["--text", &format!("hi-{NAME}")],
+        ["--header", &format!("cc=@{NAME}")],
+        ["--text", &format!(r#""to": "{ADDRESS}""#)],
+        ["--text", "somebody.else"],
+    ] {
+        stage.outboxd(&[&["redrive"][..], &filter[..]].concat()).ok();
+    }
+
+    run(&stage, &format!("purge --key {KEY} --include-waiting --yes"));
+
+    let log = run(&stage, "changes --json");
+    assert!(log.matches("(erased)").count() == 4 && log.contains("somebody.else") && !log.contains(NAME), "{log}");
+}
+
+#[test]
+fn a_dead_letter_event_is_erased_after_retention_has_deleted_its_endpoints_copy() {
+    let stage = Stage::any();
+    let target = Receiver::start();
+    target.answer(|_| Answer::status(422));
+    super::events::hooks(&stage, &target, &["/a"], "retry.dead_letter_topic = 'dead'");
+    for key in ["ann", "bob"] {
+        run(&stage, &format!("publish orders --key {key} --header tenant=acme --payload 1"));
+    }
+    run(&stage, "run --once");
+    execute(&stage.database, "delete from outbox where state = 'dead'");
+    assert_eq!(list(&stage, &["--topic", "dead"]).len(), 2);
+
+    run(&stage, "purge --key ann --yes");
+
+    assert_eq!(list(&stage, &["--topic", "dead"]).len(), 1);
 }
 
 #[test]

@@ -21,6 +21,8 @@ fn a_search_finds_fields_and_text_as_it_is_shown(stage: Stage) {
         ("payload.order=8", &[3]),
         ("payload.items.sku=b", &[0]),
         ("payload.items.0.sku=b", &[]),
+        ("payload.items[1].sku=b", &[0]),
+        ("payload.items[].sku=b", &[0]),
         ("payload.total=12.5", &[0]),
         (r#"payload.buyer.name=Zoë "Z""#, &[1]),
         ("payload.a.b=null", &[1]),

@@ -18,6 +18,12 @@ pub(super) fn layers(text: &str) -> impl Iterator<Item = Layer<'_>> {
     std::iter::successors(Some(Layer { text: text.into(), offsets: Vec::new() }), Layer::decoded).take(DEPTH_MAX + 1)
 }
 
+/// Returns a text with its escapes decoded, also nested ones.
+#[doc(hidden)]
+pub fn unescaped(text: &str) -> Cow<'_, str> {
+    layers(text).last().map_or(text.into(), |layer| layer.text)
+}
+
 impl<'a> Layer<'a> {
     /// Maps a range of this layer to the original text.
     pub(super) fn source(&self, range: Range<usize>) -> Range<usize> {

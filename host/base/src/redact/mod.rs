@@ -16,6 +16,8 @@ mod redactor;
 mod values;
 
 pub use configured::configure;
+#[doc(hidden)]
+pub use escapes::unescaped;
 pub use mask::{stored_by_plugin, text, text_with_urls};
 pub use patterns::MASK;
 pub use redactor::{Redactor, settings_credentials};

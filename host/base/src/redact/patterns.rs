@@ -64,12 +64,28 @@ pub(super) fn urls(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Returns the string values of JSON fields that hold credentials, such as an OAuth response's `access_token`. The JSON may be
-/// truncated. A value with spaces is a sentence about the field, as in a validation error.
-pub(super) fn credential_fields(json: &str) -> impl Iterator<Item = &str> {
-    json.match_indices("\":").filter(|(at, _)| is_credential_name(name_at_end(&json[..*at]))).filter_map(|(at, _)| {
-        let value = json[at + 2..].trim_start().strip_prefix('"')?.split('"').next()?;
-        Some(without_scheme(value)).filter(|value| !value.contains(' '))
+/// Returns the values of JSON fields and XML elements that hold credentials, such as an OAuth response's `access_token`. The text
+/// may be truncated. A value with spaces is a sentence about the field, as in a validation error, unless it is a key in PEM.
+pub(super) fn credential_fields(text: &str) -> impl Iterator<Item = &str> {
+    let values = json_credentials(text).chain(xml_credentials(text)).map(without_scheme);
+    values.filter(|value| !value.contains(' ') || value.starts_with("-----BEGIN"))
+}
+
+/// The JSON may be inside a string of other JSON, where its quotes are escaped.
+fn json_credentials(json: &str) -> impl Iterator<Item = &str> {
+    json.match_indices(':').filter_map(|(at, _)| {
+        let before = json[..at].trim_end().strip_suffix('"')?.trim_end_matches('\\');
+        let after = is_credential_name(name_at_end(before)).then(|| json[at + 1..].trim_start())?;
+        Some(after.trim_start_matches('\\').strip_prefix('"')?.split('"').next()?.trim_end_matches('\\'))
+    })
+}
+
+/// A value with a quote is the rest of a JSON document that mentions `<token>`.
+fn xml_credentials(xml: &str) -> impl Iterator<Item = &str> {
+    xml.split('<').skip(1).filter_map(|element| {
+        let (tag, value) = element.split_once('>')?;
+        let is_opening = !tag.starts_with('/') && !tag.ends_with('/');
+        (is_opening && is_credential_name(tag.split_whitespace().next()?) && !value.contains('"')).then(|| value.trim())
     })
 }
 
@@ -129,5 +145,19 @@ mod tests {
             r#"{"token_type":"bearer","password":"is too short","key":"a.png","access_token": "abc","id_token":"de"#;
 
         assert_eq!(credential_fields(json).collect::<Vec<_>>(), ["abc", "de"]);
+    }
+
+    #[test]
+    fn credential_fields_are_found_as_servers_write_them() {
+        for (text, expected) in [
+            ("{\n  \"refresh_token\" : \"abc\"\n}", &["abc"][..]),
+            (r#"{"SecretString":"{\"user\":\"shop\",\"password\":\"abc\"}"}"#, &["abc"]),
+            (r#"{"private_key":"-----BEGIN KEY-----\nabc"}"#, &[r"-----BEGIN KEY-----\nabc"]),
+            ("<a><SessionToken>abc</SessionToken>x<wsse:Password Type=\"text\">de", &["abc", "de"]),
+            (r#"{"error":"expected Bearer <token>","code":"invalid"}"#, &[]),
+            ("<Token/>abc<Password>is too short</Password>", &[]),
+        ] {
+            assert_eq!(credential_fields(text).collect::<Vec<_>>(), expected, "{text}");
+        }
     }
 }

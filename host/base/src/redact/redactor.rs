@@ -72,10 +72,10 @@ impl Redactor {
         }
     }
 
-    /// Redacts the tokens that a JSON response hands out.
+    /// Redacts the tokens that a JSON or XML response hands out.
     pub fn watch_response(&self, body: &[u8]) {
         let body = &body[..body.len().min(RESPONSE_BYTES_MAX)];
-        if body.contains(&b'"') {
+        if body.contains(&b'"') || body.contains(&b'<') {
             self.0.lock().watch(patterns::credential_fields(&String::from_utf8_lossy(body)));
         }
     }
@@ -83,7 +83,7 @@ impl Redactor {
     /// Also redacts what a body or a header gives away by its own form: fields such as `password`, and tokens.
     #[doc(hidden)]
     pub fn redact_content(&self, text: &str) -> String {
-        if !text.contains(':') && !text.contains('.') {
+        if !text.contains([':', '.', '<']) {
             return self.redact(text);
         }
         let State { settings, watched, values, parameters, message_id, .. } = &mut *self.0.lock();

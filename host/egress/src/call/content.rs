@@ -1,5 +1,6 @@
 //! Turns headers and bodies into redacted text for the record of an attempt.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use outboxd_base::redact::{MASK, Redactor};
@@ -44,15 +45,24 @@ impl KeptBody {
         self.push(data, BODY_BYTES_MAX);
     }
 
-    pub fn is_whole(&self) -> bool {
+    fn is_whole(&self) -> bool {
         self.has_ended && self.start.len() == self.bytes
     }
 
+    /// Returns whether its text has every byte of the body.
+    pub fn is_exact(&self) -> bool {
+        self.is_whole() && str::from_utf8(&self.start).is_ok()
+    }
+
     /// Returns `None` if it is empty or binary. Compressed or encoded bytes can't be searched for secrets.
-    pub fn text(&self) -> Option<&str> {
-        let text = match str::from_utf8(&self.start) {
-            Err(error) if error.error_len().is_none() && !self.is_whole() => self.start.utf8_chunks().next()?.valid(),
-            text => text.ok()?,
+    pub fn text(&self) -> Option<Cow<'_, str>> {
+        let text: Cow<'_, str> = match str::from_utf8(&self.start) {
+            Ok(text) => text.into(),
+            Err(error) if error.error_len().is_none() && !self.is_whole() => {
+                self.start.utf8_chunks().next()?.valid().into()
+            }
+            Err(_) if is_legacy_text(&self.start) => String::from_utf8_lossy(&self.start),
+            Err(_) => return None,
         };
         (!text.is_empty() && !text.contains('\0')).then_some(text)
     }
@@ -60,11 +70,11 @@ impl KeptBody {
     /// Returns the redacted text, and whether something is missing.
     pub fn redacted(&self, redactor: &Redactor) -> (Option<String>, bool) {
         let Some(text) = self.text() else { return (None, self.bytes > 0 || !self.has_ended) };
-        let mut text = redactor.redact_content(text);
+        let mut text = redactor.redact_content(&text);
         if !self.is_whole() {
             text.push('…');
         }
-        let is_cut = truncate(&mut text, BODY_BYTES_MAX) || !self.is_whole();
+        let is_cut = truncate(&mut text, BODY_BYTES_MAX) || !self.is_exact();
         (Some(text), is_cut)
     }
 
@@ -77,6 +87,12 @@ impl KeptBody {
         let (body, body_cut) = self.redacted(redactor);
         Content { body, body_cut, body_bytes, ..Content::default() }
     }
+}
+
+/// Recognizes text in an encoding such as Latin-1, whose ASCII characters are enough to read an error.
+fn is_legacy_text(bytes: &[u8]) -> bool {
+    let is_control = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    !bytes.iter().any(is_control) && bytes.iter().filter(|byte| !byte.is_ascii()).count() <= bytes.len() / 4
 }
 
 pub(super) fn short(text: &str, redactor: &Redactor) -> String {

@@ -24,6 +24,8 @@ pub(crate) struct Recorder {
     entries: Vec<(u32, Entry)>,
     omitted: usize,
     step: u32,
+    /// The number of entries before the handler read its checkpoint. `None` until it reads or saves one.
+    prelude: Option<usize>,
 }
 
 enum Entry {
@@ -75,7 +77,16 @@ impl CallEgress {
     /// Notes the number of the checkpoint that further exchanges follow.
     #[doc(hidden)]
     pub fn set_step(&self, step: u32) {
-        self.recorder.lock().step = step;
+        let mut recorder = self.recorder.lock();
+        recorder.step = step;
+        recorder.prelude.get_or_insert(0);
+    }
+
+    /// Notes that the handler reads its checkpoint.
+    #[doc(hidden)]
+    pub fn end_prelude(&self) {
+        let Recorder { entries, prelude, .. } = &mut *self.recorder.lock();
+        prelude.get_or_insert(entries.len());
     }
 
     pub(crate) fn record_request(
@@ -104,25 +115,27 @@ impl CallEgress {
     /// Ends the record. A call that `has_failed` keeps more of its responses.
     #[doc(hidden)]
     pub fn take_transcripts(&self, has_failed: bool) -> Transcripts {
-        let Recorder { entries, omitted, .. } = std::mem::take(&mut *self.recorder.lock());
+        let Recorder { entries, omitted, prelude, .. } = std::mem::take(&mut *self.recorder.lock());
         let shared = Transcript { exchanges: Vec::with_capacity(entries.len()), exchanges_omitted: omitted };
         let mut transcripts = Transcripts { shared, own: BTreeMap::new() };
         if self.is_stored_with_several() {
             transcripts.own = self.messages().map(|message| (message.id, Vec::new())).collect();
         }
-        for (step, entry) in entries {
+        let is_only = entries.len() == 1;
+        for (index, (step, entry)) in entries.into_iter().enumerate() {
             let (exchange, owner) = match entry {
                 Entry::Request { record, is_for_endpoint } => (
                     Exchange {
                         endpoint: is_for_endpoint,
-                        ..record.exchange(&self.gateway.lines, self.payload(), has_failed)
+                        ..record.exchange(&self.gateway.lines, self.payload(), has_failed, is_only)
                     },
                     None,
                 ),
                 Entry::Send(record) => (record.exchange(self.payload(), &self.redactor), record.owner),
             };
             let own = owner.and_then(|id| transcripts.own.get_mut(&id));
-            own.unwrap_or(&mut transcripts.shared.exchanges).push(Exchange { step, ..exchange });
+            let prelude = prelude.is_some_and(|count| index < count);
+            own.unwrap_or(&mut transcripts.shared.exchanges).push(Exchange { step, prelude, ..exchange });
         }
         if self.is_stored_with_several() {
             transcripts.separate();
@@ -142,7 +155,7 @@ impl CallEgress {
 
     /// At the limit, an entry replaces the last one, since a call usually ends with what made it fail.
     fn add_entry(&self, entry: Entry) {
-        let Recorder { entries, omitted, step } = &mut *self.recorder.lock();
+        let Recorder { entries, omitted, step, .. } = &mut *self.recorder.lock();
         if entries.len() >= EXCHANGES_MAX + self.messages().len() {
             entries.pop();
             *omitted += 1;

@@ -155,8 +155,8 @@ impl Record {
         format!("{origin}{}", self.redactor.redact(path))
     }
 
-    /// `has_failed` is about the whole attempt.
-    pub(super) fn exchange(&self, lines: &Lines, payload: &[u8], has_failed: bool) -> Exchange {
+    /// `has_failed` is about the whole attempt. The only request of one that succeeded has the response that its outcome shows.
+    pub(super) fn exchange(&self, lines: &Lines, payload: &[u8], has_failed: bool, is_only: bool) -> Exchange {
         let mut exchange = Exchange {
             to: lines.of(self),
             ms: self.ms(),
@@ -165,15 +165,18 @@ impl Record {
             ..Exchange::default()
         };
         let response = self.response.lock();
+        let is_brief = matches!(exchange.status, Some(..300)) && !has_failed && self.details.is_none();
         match exchange.status {
             None => {}
-            Some(..300) if !has_failed && self.details.is_none() => {
+            Some(_) if is_brief && is_only => {
                 exchange.response = response.text().map(|_| self.excerpt(&response).to_owned());
                 let kept_max = if exchange.response.is_some() { EXCERPT_BYTES_MAX } else { 0 };
-                exchange.cut = !response.has_ended || response.bytes > kept_max;
-                exchange.cut_response(RESPONSE_BYTES_MIN);
+                exchange.cut = !response.is_exact() || response.bytes > kept_max;
             }
             Some(_) => (exchange.response, exchange.cut) = response.redacted(&self.redactor),
+        }
+        if is_brief {
+            exchange.cut_response(RESPONSE_BYTES_MIN);
         }
         exchange.content = self.details.as_ref().map(|details| Box::new(self.content(&details.lock(), payload)));
         exchange
@@ -183,8 +186,8 @@ impl Record {
         let mut response_headers = content::headers(&details.response_headers, &self.redactor);
         response_headers.extend(self.location.get().map(|location| (LOCATION.to_string(), location.clone())));
         Content {
-            headers: content::headers(&details.headers, &self.redactor),
-            response_headers,
+            headers: Vec::from_iter(content::headers(&details.headers, &self.redactor)),
+            response_headers: Vec::from_iter(response_headers),
             ..details.body.sent(payload, &self.redactor)
         }
     }

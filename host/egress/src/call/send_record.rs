@@ -55,7 +55,7 @@ impl SendRecord {
             Content {
                 key: message.key.as_deref().map(short),
                 id: Some(short(&message.id)),
-                headers: content::headers(&message.headers, redactor),
+                headers: Vec::from_iter(content::headers(&message.headers, redactor)),
                 ..body.sent(payload, redactor)
             }
         });

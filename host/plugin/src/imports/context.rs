@@ -81,6 +81,7 @@ impl Host for CallState {
     async fn saved(&mut self) -> wasmtime::Result<Option<Vec<u8>>> {
         self.call.reject_in_batch("read a checkpoint")?;
         let saved = self.call.context.checkpoint.saved().await?;
+        self.call.egress.end_prelude();
         self.call.note_step();
         saved.iter().for_each(|checkpoint| self.call.egress.note_received(checkpoint));
         Ok(saved)

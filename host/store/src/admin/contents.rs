@@ -21,6 +21,9 @@ pub trait OutboxContents: Send + Sync {
     /// Loads payloads as they are stored, except those that are too large to deliver.
     async fn payloads(&self, ids: &[MessageId]) -> Result<BTreeMap<MessageId, Vec<u8>>, StoreError>;
 
+    /// Loads the dedup keys of those messages that have one, in no order.
+    async fn dedup_keys(&self, ids: &[MessageId]) -> Result<Vec<String>, StoreError>;
+
     /// Loads histories, oldest attempt first.
     async fn histories(&self, ids: &[MessageId]) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, StoreError>;
 

@@ -27,6 +27,11 @@ impl<D: Database> OutboxContents for D {
         rows.into_iter().map(|(id, payload)| Ok((message_id(id)?, payload))).collect()
     }
 
+    async fn dedup_keys(&self, ids: &[MessageId]) -> Result<Vec<String>, StoreError> {
+        let rows: Vec<(Text,)> = self.rows(query!(self.sql().dedup_keys, ids)).await?;
+        Ok(rows.into_iter().map(|(key,)| key.0).collect())
+    }
+
     async fn histories(&self, ids: &[MessageId]) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, StoreError> {
         let rows: Vec<(Text, Text)> = self.rows(query!(self.sql().history, ids)).await?;
         rows.into_iter().map(|(id, history)| Ok((message_id(id)?, entries(&history.0)))).collect()

@@ -127,29 +127,28 @@ fn no_secret_is_stored_and_an_erasure_leaves_only_a_follow_up(stage: Stage) {
 
 #[test]
 fn no_record_has_a_credential_that_a_response_hands_out() {
-    const RESPONSES: [&str; 6] = [
+    const RESPONSES: [&str; 7] = [
         "{\n  \"refresh_token\" : \"canary-jackson\"\n}",
         "<Credentials><SessionToken>canary-in-xml</SessionToken></Credentials>",
         r#"{"SecretString":"{\"password\":\"canary-nested\"}"}"#,
         r#"{"private_key":"-----BEGIN PRIVATE KEY-----\ncanary-pem"}"#,
         r#"{"jwt":"eyJhbGciOiJIUzI1NiJ9.e30.canary-signature"}"#,
         r#"{"upload":"https://a.example/u/canary0123456789abcdefgh"}"#,
+        "eyJhbGciOiJIUzI1NiJ9.e30.canary-last-of-all",
     ];
     let stage = Stage::any();
     let target = Receiver::start();
-    target.answer(|request| {
-        Answer::status(200).body(RESPONSES.get(request.json().as_u64().unwrap() as usize).copied().unwrap_or("ok"))
-    });
+    target.answer(|request| Answer::status(200).body(RESPONSES[request.json().as_u64().unwrap() as usize]));
     for (name, record) in [("summary", ""), ("full", FULL)] {
         manifest(&stage, &format!("plugins/{name}"), &target, record);
-        handler(&stage, &format!("plugins/{name}"), "for (let n = 0; n <= 6; n++) o.post(url, n);");
+        handler(&stage, &format!("plugins/{name}"), "for (let n = 0; n < 7; n++) o.post(url, n);");
         stage.publish(name, "{}");
     }
 
     run(&stage, "run --once");
 
     let stored = dump(&stage.database);
-    assert!(target.count() == 14 && stored.matches("[secret]").count() >= 12 && !stored.contains("canary"), "{stored}");
+    assert!(target.count() == 14 && stored.matches("[secret]").count() >= 14 && !stored.contains("canary"), "{stored}");
 }
 
 fn the_audit_log_loses_the_filters_that_found_an_erased_message(stage: Stage) {

@@ -112,7 +112,8 @@ fn range_in(text: &str, part: &str) -> Range<usize> {
 
 /// Returns the signatures of the JSON Web Tokens in a text. The host signs them for plugins, and whoever has one can use it.
 pub(super) fn jwt_signatures(text: &str) -> impl Iterator<Item = &str> {
-    let words = text.split(|char: char| !char.is_ascii_alphanumeric() && !"-_.".contains(char));
+    let is_separator = |char: char| !char.is_ascii_alphanumeric() && !"-_.".contains(char);
+    let words = text.contains("eyJ").then(|| text.split(is_separator)).into_iter().flatten();
     words.filter(|word| word.starts_with("eyJ")).filter_map(|token| token.split('.').nth(2))
 }
 

@@ -72,12 +72,10 @@ impl Redactor {
         }
     }
 
-    /// Redacts the tokens that a JSON or XML response hands out.
+    /// Redacts the tokens that a response hands out.
     pub fn watch_response(&self, body: &[u8]) {
-        let body = &body[..body.len().min(RESPONSE_BYTES_MAX)];
-        if body.contains(&b'"') || body.contains(&b'<') {
-            self.0.lock().watch(patterns::credential_fields(&String::from_utf8_lossy(body)));
-        }
+        let text = String::from_utf8_lossy(&body[..body.len().min(RESPONSE_BYTES_MAX)]);
+        self.0.lock().watch(patterns::credential_fields(&text).chain(patterns::jwt_signatures(&text)));
     }
 
     /// Also redacts what a body or a header gives away by its own form: fields such as `password`, and tokens.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use outboxd_test_support::docs::{block, blocks};
 use outboxd_test_support::{guests, wait_for};
 use serde_json::{Value, json};
 
@@ -142,10 +143,12 @@ fn the_commands_of_the_page_run() {
     let commands: Vec<&str> =
         page.split("```sh\n").skip(1).take(3).filter_map(|rest| rest.split("```").next()).map(str::trim).collect();
     let [list, redrive, skip] = commands[..] else { panic!("three blocks of a command") };
+    let manifest = block(page, "Keep messages in order");
+    let topic = blocks(page, "sql")[0].split('\'').nth(1).expect("the topic that the page publishes to");
     for decides in [redrive, skip] {
         let stage = Stage::sqlite();
-        stage.install("orders", &guests::guest("verbs"), "topics = [\"orders.created\"]\nordered = true\n");
-        let publish = ["publish", "orders.created", "--key", "customer-7", "--payload", r#"{"do":"cancel"}"#];
+        stage.install("orders", &guests::guest("verbs"), manifest);
+        let publish = ["publish", topic, "--key", "customer-7", "--payload", r#"{"do":"cancel"}"#];
         let head = stage.outboxd(&publish).ok();
         stage.outboxd(&publish).ok();
         stage.outboxd(&["run", "--once"]).ok();

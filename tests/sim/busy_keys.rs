@@ -145,7 +145,7 @@ async fn a_rate_limit_holds_for_a_busy_key() {
 
     sleep(5000 * MS).await;
 
-    assert!((50..=61).contains(&outbox.calls()), "{} calls", outbox.calls());
+    assert!((45..=51).contains(&outbox.calls()), "{} calls", outbox.calls());
     assert_eq!(outbox.database.released.load(Relaxed), 0);
 }
 

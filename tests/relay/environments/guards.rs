@@ -130,6 +130,7 @@ fn a_tenant_without_a_stamp_follows_its_siblings() {
         let report = of(&stage, environment, "doctor --outbox tenants/late").stdout;
         assert_eq!(report.contains("tenants/late: the outbox belongs to the environment"), is_refused, "{report}");
     }
+    assert_eq!(of(&stage, "staging", "doctor").stdout.matches("belongs to the environment").count(), 2);
     of(&stage, "staging", "environment adopt --outbox * --discard-waiting --yes").ok();
     assert!(late_belongs_to("staging"));
     assert_eq!(number(&stage.database, "select count(*) from late.outbox where reason = 'discarded'"), 1);

@@ -28,14 +28,15 @@ pub async fn examine(
         database::examine(options, config, folder, snapshot_max).await
     };
     let examined = across.all(examine).await.unwrap_or_default();
-    let has_failed = |name: &str| {
-        let found =
-            examined.binary_search_by(|outbox| outbox.name.as_str().cmp(name)).map(|index| &examined[index].handle);
-        found.is_ok_and(|findings| findings.iter().any(|finding| finding.verdict == Verdict::Fail))
+    let found_in = |name: &str| {
+        let index = examined.binary_search_by(|outbox| outbox.name.as_str().cmp(name));
+        index.map_or(&[][..], |index| &examined[index].handle[..])
     };
-    // Opening the others finds two names for one table.
-    across.targets.retain(|outbox| !has_failed(&outbox.name));
     let mut findings = inherited_stamps(global, &across).await?;
+    // A tenant with a stamp of its own has this finding already.
+    findings.retain(|inherited| found_in(&inherited.outbox).iter().all(|own| own.check != inherited.item.check));
+    // Opening the others finds two names for one table.
+    across.targets.retain(|outbox| found_in(&outbox.name).iter().all(|finding| finding.verdict != Verdict::Fail));
     for (entry, found) in warnings {
         let item = match config.outboxes.iter().find(|source| source.name() == entry) {
             Some(OutboxSource::Citus(_)) => Finding::fail("shards", found, "relays deliver from the other shards only"),

@@ -20,6 +20,8 @@ const RISE_MAX: f64 = 15.0;
 /// If more requests than this start before a refusal returns, each counts for less. The score would otherwise lose its points
 /// before the refusals restore them, and the gap would swing between far too short and too long.
 const UNANSWERED_MAX: f64 = 3.0;
+/// A refusal within this time counts as immediate, so that the gap grows at full speed while it is very short.
+const PROMPT: Duration = Duration::from_millis(30);
 /// A target may refuse regardless of the load. So the gap is lifted after this time, and then ever more rarely.
 const FIRST_TEST_AFTER: Duration = Duration::from_secs(10);
 /// A test has a score of its own. It lasts while a third of its requests are accepted.
@@ -106,7 +108,8 @@ impl Pace {
         if self.score <= 0.0 || self.test_score.is_some() {
             return 1.0;
         }
-        let unanswered = self.refusal_duration.div_duration_f64(self.gap()).min(self.in_flight.count() as f64);
+        let delay = self.refusal_duration.saturating_sub(PROMPT);
+        let unanswered = delay.div_duration_f64(self.gap()).min(self.in_flight.count() as f64);
         (UNANSWERED_MAX / unanswered).min(1.0)
     }
 

@@ -123,12 +123,14 @@ impl<M> HeldBack<M> {
         let step = self.interval(pace);
         let next_turn = self.paces.get(pace).map_or(now, |pace| pace.turn(now));
         let pace = if queued.facts.is_retry { pace.twin() } else { pace };
+        // These would only fail again, so they wait to be woken, which a single run doesn't do.
+        let extra = if self.refuses_all_retries(pace, now) { RELEASED_FOR_MIN } else { Duration::ZERO };
         let horizon = self.horizons.entry(pace).or_insert(Horizon { turn: next_turn, room: per_call });
         if horizon.room == 0 {
             *horizon = Horizon { turn: (horizon.turn + step).min(now + HOLD_MAX), room: per_call };
         }
         horizon.room -= 1;
-        Overflow { message: queued.message, pace, due_in: horizon.turn - now }
+        Overflow { message: queued.message, pace, due_in: extra + (horizon.turn - now) }
     }
 
     /// Returns the earliest turn of a line, and its pace.

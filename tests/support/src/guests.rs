@@ -3,29 +3,13 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
 use crate::{binary, repository, skip};
 
-const TARGET: &str = "wasm32-wasip2";
-
-/// The component `name` of `tests/guests`, which is built on first use.
+/// The committed component `name` of `tests/guests`. `tests/guests/build --check` compares it with its source.
 pub fn guest(name: &str) -> PathBuf {
-    static BUILT: OnceLock<Result<(), String>> = OnceLock::new();
-    match BUILT.get_or_init(build_guests) {
-        Ok(()) => {}
-        Err(errors)
-            if errors.contains("can't find crate for `std`") || errors.contains("can't find crate for `core`") =>
-        {
-            skip(&format!("Rust's target {TARGET}: run `rustup target add {TARGET}`"))
-        }
-        Err(errors) => panic!("tests/guests can't be built:\n{errors}"),
-    }
-    let file = target_dir().join(TARGET).join("release").join(format!("{}.wasm", name.replace('-', "_")));
-    // Cargo writes underscores in the file name of a library, but not in that of a program.
-    let file = if file.exists() { file } else { file.with_file_name(format!("{name}.wasm")) };
-    assert!(file.exists(), "tests/guests builds no component {name:?}");
-    file
+    repository().join("tests/guests").join(name).with_extension("wasm")
 }
 
 /// The committed component of a built-in plugin. `plugins/build --check` compares it with its source.
@@ -36,7 +20,8 @@ pub fn plugin(name: &str) -> PathBuf {
 /// An example plugin in another language, which `plugins/build` builds on first use.
 pub fn example(name: &str) -> PathBuf {
     static BUILT: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    let (mut built, folder) = (BUILT.lock().unwrap_or_else(PoisonError::into_inner), target_dir().join("examples"));
+    let (mut built, folder) =
+        (BUILT.lock().unwrap_or_else(PoisonError::into_inner), binary().with_file_name("example-plugins"));
     if !built.contains(name) {
         let mut command = Command::new(repository().join("plugins/build"));
         let output = command.env("OUTBOXD", binary()).arg("--into").arg(&folder).arg(name).output().expect("it runs");
@@ -57,33 +42,6 @@ pub fn marked(component: &[u8], mark: &str) -> Vec<u8> {
     marked.extend([0, length(mark.len() + 1), length(mark.len())]);
     marked.extend(mark.as_bytes());
     marked
-}
-
-fn build_guests() -> Result<(), String> {
-    let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-        .args(["build", "--quiet", "--release", "--locked", "--target", TARGET])
-        .arg("--manifest-path")
-        .arg(repository().join("tests/guests/Cargo.toml"))
-        .arg("--target-dir")
-        .arg(target_dir())
-        // The caller's flags are for the host's code: coverage or a linker's flags would break the guest.
-        .env("RUSTFLAGS", "")
-        .env_remove("CARGO_ENCODED_RUSTFLAGS")
-        .env_remove("CARGO_BUILD_TARGET")
-        .output()
-        .map_err(|error| format!("cargo can't be started: {error}"))?;
-    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
-}
-
-/// The folder is not the host's target folder, so that neither build discards the other's results.
-fn target_dir() -> PathBuf {
-    if let Some(folder) = std::env::var_os("CARGO_TARGET_DIR") {
-        return PathBuf::from(folder).join("guests");
-    }
-    match std::env::home_dir() {
-        Some(home) => home.join(".cache/outboxd/guests"),
-        None => std::env::temp_dir().join("outboxd-guests"),
-    }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-# The parts of tests/all as parallel jobs, and a scan for security advisories.
+# The parts of tests/all as parallel jobs, a plain `cargo test` without servers, and a scan for security advisories.
 name: tests
 
 on:
@@ -54,6 +54,23 @@ jobs:
       - run: tests/all ${{ matrix.part }}
       # The next run compiles our own crates again anyway, and they would fill most of the cache.
       - run: cargo clean --workspace --target-dir ~/.cache/outboxd/target
+
+  # Fails if a test that needs a server or root isn't marked as ignored.
+  cargo-test:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: rust:1.95-bookworm
+      options: --init --user 1001
+    env:
+      CARGO_INCREMENTAL: '0'
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install --no-self-update
+      - run: cargo test --locked --no-fail-fast
 
   advisories:
     runs-on: ubuntu-24.04

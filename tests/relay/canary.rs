@@ -35,6 +35,7 @@ fn files_hold(folder: &Path, canary: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn no_secret_shows_in_logs_metrics_admin_answers_errors_rows_or_files() {
     outboxd_test_support::tools::linux_only();
     let receiver = Receiver::start();

@@ -57,6 +57,7 @@ fn lines_are_published_in_one_transaction(stage: Stage) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn any_number_of_lines_is_published_in_the_same_memory() {
     outboxd_test_support::tools::linux_only();
     let stage = Stage::any();
@@ -221,6 +222,7 @@ fn on_a_terminal(stage: &Stage, args: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "needs the program script"]
 fn long_work_shows_its_progress_on_a_terminal_and_nowhere_else() {
     let stage = Stage::sqlite();
     let ids = stage.publish_lines("orders", &vec!["{}".into(); 1200]);
@@ -265,6 +267,7 @@ fn stats_tells_parked_topics_of_a_relay_on_the_same_outbox() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_short_lease_does_not_shorten_the_statements_of_a_command() {
     let stage = Stage::postgres();
     stage.lease("2s");

@@ -68,6 +68,7 @@ fn on_sqlite_it_keeps_its_promise_and_leaves_nothing_behind() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn on_postgres_it_keeps_its_promise_and_leaves_nothing_behind() {
     let (place, url) = (Place::new(), TestPostgres::shared().database());
 
@@ -79,6 +80,7 @@ fn on_postgres_it_keeps_its_promise_and_leaves_nothing_behind() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn on_mysql_it_keeps_its_promise_and_leaves_nothing_behind() {
     const LEFT: &str = "select 1 from information_schema.tables where table_schema = database()
         union all select 1 from information_schema.routines where routine_schema = database()";

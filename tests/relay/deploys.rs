@@ -148,6 +148,7 @@ fn a_single_run_delivers_while_another_plugin_loads_and_can_be_stopped() {
 }
 
 #[test]
+#[ignore = "needs Linux namespaces"]
 fn a_cache_that_is_noexec_full_or_read_only_stops_no_plugin() {
     let stage = Stage::any();
     write(&stage.plugins().join("orders.toml"), "component = 'builtin:print'");

@@ -19,6 +19,7 @@ fn check_docs(root: &Path) -> Output {
 }
 
 #[test]
+#[ignore = "needs Python and Git"]
 fn links_cited_pages_and_quoted_errors_exist() {
     program("git", "git");
     if !repository().join(".git").exists() {
@@ -31,6 +32,7 @@ fn links_cited_pages_and_quoted_errors_exist() {
 }
 
 #[test]
+#[ignore = "needs Python and Git"]
 fn the_link_checker_reports_each_kind_of_problem() {
     let root = TempDir::new().unwrap();
     // DOCS hides these made-up paths from the check of this repository.
@@ -80,6 +82,7 @@ fn follow(tutorial: &str, receiver: &Receiver, database: Option<String>) -> Temp
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_first_tutorial_delivers_through_the_relay_and_by_invoke() {
     let receiver = Receiver::start();
 
@@ -90,6 +93,7 @@ fn the_first_tutorial_delivers_through_the_relay_and_by_invoke() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_commands_of_the_guide_to_source_files_work() {
     let dir = follow(include_str!("../../docs/guides/handlers/source-files.md"), &Receiver::start(), None);
 
@@ -97,6 +101,7 @@ fn the_commands_of_the_guide_to_source_files_work() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_postgres_tutorial_sends_a_signed_webhook_for_the_committed_order_only() {
     let (receiver, database) = (Receiver::start(), TestPostgres::shared().database());
 
@@ -117,6 +122,7 @@ fn with_databases(shop: &str, script: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL and MariaDB"]
 fn the_scaling_guide_delivers_from_a_file_and_from_shards() {
     let shop = TestPostgres::shared().database();
     let guide = [with_databases(&shop, ""), include_str!("../../docs/guides/scaling.md").into()].concat();
@@ -134,6 +140,7 @@ fn the_scaling_guide_delivers_from_a_file_and_from_shards() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL and MariaDB"]
 fn the_commands_of_the_guide_to_several_outboxes_work() {
     let (guide, shop) = (include_str!("../../docs/guides/multiple-outboxes.md"), TestPostgres::shared().database());
     outboxd_test_support::sql::execute(&shop, "create schema acme; create table tenants as select 'acme' as name");
@@ -176,6 +183,7 @@ fn a_relay_exports_its_metrics_with_help_and_the_documented_labels() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_guide_to_environments_ends_with_each_order_at_its_own_target() {
     let receiver = Receiver::start();
     let guides =

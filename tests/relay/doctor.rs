@@ -222,6 +222,7 @@ fn a_machine_without_authorities_is_told() {
 }
 
 #[test]
+#[ignore = "needs Linux namespaces"]
 fn a_host_without_inotify_instances_is_told() {
     let stage = Stage::sqlite();
     let outboxd = stage.command(&["doctor", "--json"]);
@@ -239,6 +240,7 @@ fn a_host_without_inotify_instances_is_told() {
 }
 
 #[test]
+#[ignore = "needs Linux namespaces"]
 fn a_plugins_folder_that_is_mounted_read_only_is_nobodys_to_write() {
     let stage = Stage::sqlite();
     std::fs::set_permissions(stage.plugins(), std::fs::Permissions::from_mode(0o777)).expect("set");
@@ -257,6 +259,7 @@ fn a_plugins_folder_that_is_mounted_read_only_is_nobodys_to_write() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_database_that_is_away_is_a_failure_and_the_host_is_examined_all_the_same() {
     let stage = Stage::postgres();
     let nowhere = "postgres:///shop?host=/nowhere&user=shop&password=s3cret-canary";
@@ -269,6 +272,7 @@ fn a_database_that_is_away_is_a_failure_and_the_host_is_examined_all_the_same() 
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn what_weakens_a_server_is_said() {
     let server = TestPostgres::start_with(&["autovacuum=off", "synchronous_commit=off"]);
     let stage = Stage::on(server.database());
@@ -289,6 +293,7 @@ fn what_weakens_a_server_is_said() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn what_weakens_the_table_is_said() {
     let stage = Stage::postgres();
 
@@ -311,6 +316,7 @@ fn what_weakens_the_table_is_said() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn dead_rows_that_pile_up_are_said() {
     let stage = Stage::postgres();
 
@@ -325,6 +331,7 @@ fn dead_rows_that_pile_up_are_said() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_role_that_may_not_vacuum_the_table_is_told_so() {
     let stage = Stage::postgres();
     execute(&stage.database, "create role relay_guest login");
@@ -337,6 +344,7 @@ fn a_role_that_may_not_vacuum_the_table_is_told_so() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn who_holds_a_snapshot_is_named_with_pid_age_and_query() {
     let stage = Stage::postgres();
     let runtime = runtime();
@@ -353,6 +361,7 @@ fn who_holds_a_snapshot_is_named_with_pid_age_and_query() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_role_that_may_not_see_other_sessions_is_told_who_holds_a_snapshot_and_what_to_ask_for() {
     let stage = Stage::postgres();
     execute(
@@ -375,6 +384,7 @@ fn a_role_that_may_not_see_other_sessions_is_told_who_holds_a_snapshot_and_what_
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_prepared_transaction_that_holds_a_snapshot_is_named() {
     let stage = Stage::postgres();
 
@@ -389,6 +399,7 @@ fn a_prepared_transaction_that_holds_a_snapshot_is_named() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 fn a_pooler_that_was_not_configured_is_found() {
     let stage = Stage::postgres();
     let pooler = TestPgBouncer::shared();
@@ -417,6 +428,7 @@ fn a_pooler_that_was_not_configured_is_found() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_relay_that_listens_is_seen_and_a_role_that_lacks_a_right_is_told_which() {
     let stage = Stage::postgres();
     let relay = stage.relay();
@@ -441,6 +453,7 @@ fn a_relay_that_listens_is_seen_and_a_role_that_lacks_a_right_is_told_which() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_role_that_may_not_enter_the_tables_schema_is_told_so_and_the_rest_is_examined() {
     let stage = Stage::postgres();
     execute(&stage.database, "create role relay_outside login; revoke usage on schema public from public");

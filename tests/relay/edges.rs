@@ -101,6 +101,7 @@ fn a_message_that_no_plugin_handles_is_told_by_once() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_disk_that_is_full_is_a_failure_and_a_reader_that_went_away_is_none() {
     outboxd_test_support::tools::linux_only();
     let stage = Stage::sqlite();
@@ -154,6 +155,7 @@ fn a_reader_of_the_log_that_stands_still_stops_no_delivery() {
 
 /// The usual limit of 1,024 files is too low, since each connection of a plugin is a file.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_relay_opens_as_many_files_as_its_host_lets_it() {
     outboxd_test_support::tools::linux_only();
     let stage = Stage::sqlite();

@@ -97,6 +97,7 @@ fn the_programs_own_component_serves_whatever_lies_beside_its_manifest() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn init_takes_the_postgres_that_is_there() {
     let place = TempDir::new().expect("a folder");
     let url = TestPostgres::shared().database();

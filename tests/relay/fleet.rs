@@ -134,6 +134,7 @@ fn wait_until_open(relay: &RelayProcess, outbox: &str) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL and MariaDB"]
 fn outboxes_on_every_database_deliver_beside_ones_that_are_down_unmigrated_or_named_twice() {
     let fleet = Fleet::new("");
     let (postgres, unmigrated) = (TestPostgres::shared().database(), TestPostgres::shared().database());
@@ -170,6 +171,7 @@ fn outboxes_on_every_database_deliver_beside_ones_that_are_down_unmigrated_or_na
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_removed_tenant_finishes_its_call_lets_go_of_its_database_and_can_return() {
     let server = TestPostgres::shared();
     let fleet = Fleet::new("");
@@ -203,6 +205,7 @@ fn a_removed_tenant_finishes_its_call_lets_go_of_its_database_and_can_return() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL and MariaDB"]
 fn an_idle_outbox_notices_delays_redrives_cancellations_and_another_relays_crash() {
     let fleet = Fleet::new("");
     let databases = [TestPostgres::shared().database(), TestMySql::shared().database(), fleet.sqlite("lite")];
@@ -237,6 +240,7 @@ fn an_idle_outbox_notices_delays_redrives_cancellations_and_another_relays_crash
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_frozen_server_stops_only_its_outboxes_and_the_relay_is_ready_while_one_works() {
     let servers = [TestPostgres::start(), TestPostgres::start()];
     let [first, second] = servers.each_ref().map(TestPostgres::database);
@@ -261,6 +265,7 @@ fn a_frozen_server_stops_only_its_outboxes_and_the_relay_is_ready_while_one_work
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn hung_tenants_keep_neither_the_relay_nor_the_commands_from_a_healthy_one_at_their_address() {
     let (server, fleet) = (TestPostgres::shared(), Fleet::printing(""));
     let (pooler, healthy) =
@@ -304,6 +309,7 @@ fn sighup_adds_and_removes_outboxes_and_names_a_changed_one() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_single_run_covers_all_outboxes_and_fails_for_one_that_is_down() {
     let fleet = Fleet::new("");
     let [postgres, sqlite] = [TestPostgres::shared().database(), fleet.sqlite("a")].map(|url| fleet.migrated(url));
@@ -324,6 +330,7 @@ fn a_single_run_covers_all_outboxes_and_fails_for_one_that_is_down() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_plugin_cannot_reach_the_server_of_a_new_entry_even_before_it_has_an_outbox() {
     let server = TestPostgres::shared();
     let proxy = Proxy::before_postgres(server.socket_folder());
@@ -343,6 +350,7 @@ fn a_plugin_cannot_reach_the_server_of_a_new_entry_even_before_it_has_an_outbox(
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_schedule_ticks_in_the_outboxes_that_it_names() {
     let fleet = Fleet::new("");
     let [a, b] = ["a", "b"].map(|name| fleet.migrated(fleet.sqlite(name)));

@@ -20,6 +20,7 @@ fn relay(stage: &Stage) -> (RelayProcess, String) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_relay_whose_database_is_down_at_its_start_is_alive_and_not_ready() {
     let server = TestPostgres::start();
     let stage = Stage::on(server.database());
@@ -54,6 +55,7 @@ fn a_relay_without_a_plugin_is_not_ready() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_listener_that_is_lost_shows_in_the_metrics_until_it_is_back() {
     let server = TestPostgres::shared();
     let stage = Stage::postgres();
@@ -72,6 +74,7 @@ fn a_listener_that_is_lost_shows_in_the_metrics_until_it_is_back() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn who_holds_dead_rows_back_is_a_metric_and_named_by_the_page_and_by_doctor() {
     // The page warns after a minute.
     let seconds = std::env::var("OUTBOXD_SNAPSHOT_SECONDS").ok();

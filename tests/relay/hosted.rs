@@ -38,6 +38,7 @@ fn advice(stage: &Stage, check: &str) -> Option<String> {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_new_outbox_gives_browsers_nothing_and_the_guides_trigger_publishes_for_a_signed_in_user() {
     let server = supabase();
     let stage = Stage::on(server.url());
@@ -73,6 +74,7 @@ fn a_new_outbox_gives_browsers_nothing_and_the_guides_trigger_publishes_for_a_si
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn an_existing_outbox_keeps_its_grants_and_each_warning_has_the_fix() {
     let server = supabase();
     let stage = Stage::on(server.url());
@@ -96,6 +98,7 @@ fn an_existing_outbox_keeps_its_grants_and_each_warning_has_the_fix() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_sequence_that_has_started_again_is_advanced_with_what_was_published_since() {
     let stage = Stage::postgres();
     let receiver = Receiver::start();
@@ -117,6 +120,7 @@ fn a_sequence_that_has_started_again_is_advanced_with_what_was_published_since()
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn doctor_fails_exactly_if_a_publication_stops_updates() {
     let stage = Stage::postgres();
     execute(
@@ -133,6 +137,7 @@ fn doctor_fails_exactly_if_a_publication_stops_updates() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL and root"]
 fn doctor_fails_on_a_full_disk() {
     let disk = SmallDisk::mount(100);
     let server = TestPostgres::start_in(disk.folder(), &[]);
@@ -148,6 +153,7 @@ fn doctor_fails_on_a_full_disk() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn doctor_does_not_advise_dropping_the_index_of_keys() {
     let stage = Stage::postgres();
     stage.outboxd(&["migrate", "--index-keys"]).ok();
@@ -163,6 +169,7 @@ fn doctor_does_not_advise_dropping_the_index_of_keys() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_guides_import_keeps_topics_and_states_and_continues_after_an_invalid_row() {
     let stage = Stage::postgres();
     let import = blocks(include_str!("../../docs/guides/migrating-webhooks.md"), "sql")[0];

@@ -71,10 +71,14 @@ macro_rules! on_every_database {
             $(#[test] fn $behavior() { super::$behavior(outboxd_test_support::stage::Stage::sqlite()); })*
         }
         mod mysql {
-            $(#[test] fn $behavior() { super::$behavior(outboxd_test_support::stage::Stage::mysql()); })*
+            $(#[test]
+            #[ignore = "needs MariaDB"]
+            fn $behavior() { super::$behavior(outboxd_test_support::stage::Stage::mysql()); })*
         }
         mod postgres {
-            $(#[test] fn $behavior() { super::$behavior(outboxd_test_support::stage::Stage::postgres()); })*
+            $(#[test]
+            #[ignore = "needs PostgreSQL"]
+            fn $behavior() { super::$behavior(outboxd_test_support::stage::Stage::postgres()); })*
         }
     };
 }

@@ -94,6 +94,7 @@ fn wait_for_counts(stage: &Stage, expected: (u64, u64, u64)) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_target_breaks_a_relay_is_killed_the_binary_is_upgraded_and_nothing_is_lost() {
     let receiver = Receiver::start();
     let stage = Stage::postgres();

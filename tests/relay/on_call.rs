@@ -141,6 +141,7 @@ fn at_a_terminal(stage: &Stage, args: &str, typed: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs the program script"]
 fn a_terminal_gets_a_question_and_tables_that_fit_and_a_script_neither() {
     let stage = Stage::sqlite();
     let ids = stage.publish_lines(&"orders".repeat(9), &vec!["{}".into(); 30]);

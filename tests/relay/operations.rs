@@ -38,11 +38,13 @@ pub fn run(stage: &Stage, text: &str, variables: &[(&str, &str)]) -> String {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn doctor_as_the_docs_show_it() {
     assert!(run(&Stage::sqlite(), "outboxd doctor", &[]).contains("ok    schema"));
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_restored_backup_is_held_by_a_pause_and_then_delivers_again_what_was_live() {
     let receiver = Receiver::start();
     let stage = Stage::postgres();
@@ -83,6 +85,7 @@ fn a_restored_backup_is_held_by_a_pause_and_then_delivers_again_what_was_live() 
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_grants_of_the_docs_are_all_that_a_relay_needs() {
     let stage = Stage::postgres();
     let (_, privileges) = include_str!("../../docs/reference/sql.md").split_once("## Privileges").expect("the section");
@@ -107,6 +110,7 @@ fn the_grants_of_the_docs_are_all_that_a_relay_needs() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_redrive_by_curl_as_docs_admin_shows_it() {
     program("curl", "curl");
     let stage = Stage::sqlite();
@@ -124,6 +128,7 @@ fn a_redrive_by_curl_as_docs_admin_shows_it() {
 }
 
 #[test]
+#[ignore = "needs Linux namespaces"]
 fn as_pid_1_it_drains_on_sigterm() {
     let receiver = Receiver::start();
     receiver.answer(|_| Answer::status(200).after(Duration::from_secs(1)));

@@ -95,6 +95,7 @@ fn a_query_cannot_write_and_its_rows_are_limited(stage: Stage) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn schemas_keep_their_case_and_one_that_fails_stops_no_other() {
     let stage = Stage::postgres();
     execute(
@@ -121,6 +122,7 @@ fn schemas_keep_their_case_and_one_that_fails_stops_no_other() {
 }
 
 #[test]
+#[ignore = "needs MariaDB"]
 fn databases_are_discovered_by_show_on_mysql() {
     let (stage, database) = (Stage::sqlite(), TestMySql::shared().database());
     let name = database_name(&database);
@@ -186,6 +188,7 @@ fn an_id_in_two_copies_of_a_database_changes_neither() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_frozen_server_and_a_second_name_are_reported_beside_the_others() {
     let ((stage, [id, _]), server) = (two_files(), TestPostgres::start());
     let frozen = format!("{}&password=canary", server.url());

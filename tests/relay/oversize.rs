@@ -85,6 +85,7 @@ fn a_command_refuses_a_huge_file_and_an_endless_stream_in_one_line() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_relay_refuses_huge_files_of_plugins_and_stays_small() {
     outboxd_test_support::tools::linux_only();
     let stage = Stage::sqlite();

@@ -25,6 +25,7 @@ fn relay_without_rights_or_watches(stage: &Stage) -> RelayProcess {
 }
 
 #[test]
+#[ignore = "needs Linux namespaces"]
 fn a_folder_that_cannot_be_watched_or_read_is_looked_at_by_time_and_what_serves_goes_on() {
     let stage = Stage::sqlite();
     let relay = relay_without_rights_or_watches(&stage);

@@ -46,6 +46,7 @@ fn a_concurrency_above_the_pools_size_is_capped_with_a_warning() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn an_old_delivered_message_is_found_by_its_key_once_the_index_is_built() {
     let stage = Stage::postgres();
     execute(

@@ -27,6 +27,7 @@ async fn ids(transaction: &mut Open) -> Vec<Uuid> {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn the_character_set_of_the_connection_changes_no_byte() {
     let stage = stage();
     let mut mine = begin(&stage).await;
@@ -42,6 +43,7 @@ async fn the_character_set_of_the_connection_changes_no_byte() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn many_messages_keep_their_order_beside_large_ones_and_dedup_keys() {
     let mut mine = begin(&stage()).await;
     let mut messages = vec![NewMessage::from_json("orders", "1"); 1203];
@@ -54,6 +56,7 @@ async fn many_messages_keep_their_order_beside_large_ones_and_dedup_keys() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_duplicate_of_a_message_newer_than_the_snapshot_is_found() {
     let stage = stage();
     let (mut mine, mut other) = (begin(&stage).await, begin(&stage).await);
@@ -65,6 +68,7 @@ async fn a_duplicate_of_a_message_newer_than_the_snapshot_is_found() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn an_open_transaction_with_a_duplicate_holds_no_publisher_up() {
     let stage = stage();
     stage.outboxd(&["publish", "orders", "--payload", "1", "--dedup-key", "b"]).ok();
@@ -75,6 +79,7 @@ async fn an_open_transaction_with_a_duplicate_holds_no_publisher_up() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_message_beyond_a_limit_is_refused_before_any_is_written() {
     let server = TestMySql::start_with(&["max-allowed-packet=2M"]);
     let mut mine = begin(&Stage::on(server.database())).await;

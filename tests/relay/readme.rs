@@ -32,6 +32,7 @@ fn the_two_commands_are_there() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_sql_publishes_with_the_order_and_refuses_without_it() {
     let stage = Stage::postgres();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");

@@ -6,6 +6,7 @@ use outboxd_test_support::stage::Stage;
 const DROP_THE_REST: &str = "drop table outbox_versions; drop table outbox_control; drop table outbox_keys";
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_running_relay_waits_while_tables_are_missing_and_creates_a_wholly_absent_outbox() {
     let stages = [Stage::sqlite(), Stage::postgres()];
     // The second is one of several outboxes, as a tenant's is.

@@ -129,6 +129,7 @@ fn check_and_doctor_explain_a_schedule() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn without_the_schedules_table_other_messages_are_still_delivered() {
     let stage = Stage::postgres();
     write_the_guides_manifest(&stage);

@@ -127,6 +127,7 @@ fn follow_the_advice(stage: &Stage, url: &str, role: &str) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_missing_privilege_on_postgres_stops_only_the_limits_plugins_until_it_is_granted() {
     let stage = Stage::postgres();
     execute(&stage.database, "create role unlimited login; grant all on all tables in schema public to unlimited");
@@ -136,6 +137,7 @@ fn a_missing_privilege_on_postgres_stops_only_the_limits_plugins_until_it_is_gra
 }
 
 #[test]
+#[ignore = "needs MariaDB"]
 fn a_missing_privilege_on_mysql_stops_only_the_limits_plugins_until_it_is_granted() {
     let stage = Stage::mysql();
     execute(&stage.database, "create user unlimited@localhost");
@@ -182,6 +184,7 @@ fn a_single_run_ends_and_says_why_if_the_table_is_missing() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn relays_for_different_outboxes_share_the_limit_that_one_of_them_stores() {
     let eu = Stage::postgres();
     let us = Stage::sqlite();

@@ -71,6 +71,7 @@ fn a_broken_edit_leaves_the_old_version_serving_even_after_a_restart() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_waiting_message_is_delivered_when_its_handler_is_saved_without_waiting_for_a_poll() {
     let stage = Stage::postgres();
     let config = fs::read_to_string(stage.config()).expect("the configuration");

@@ -114,6 +114,7 @@ async fn told(database: &str, topic: &str) -> Told {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn swaps_under_a_steady_rate_of_messages_cost_none_of_them_an_attempt() {
     let (stage, swaps) = (Stage::postgres(), reloads());
     let manifest = "topics = [\"warm\", \"calm\", \"swapped\"]\n";

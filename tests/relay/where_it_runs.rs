@@ -27,6 +27,7 @@ fn as_role(stage: &Stage, role: &str, grants: &str) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_grant_that_was_forgotten_is_told_once_while_the_poll_finds_messages() {
     let stage = Stage::postgres();
     stage.install_verbs("");
@@ -53,6 +54,7 @@ fn a_grant_that_was_forgotten_is_told_once_while_the_poll_finds_messages() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_relay_that_sees_no_message_says_so_at_its_start_and_doctor_fails() {
     let stage = Stage::postgres();
     stage.install_verbs("");
@@ -70,6 +72,7 @@ fn a_relay_that_sees_no_message_says_so_at_its_start_and_doctor_fails() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn databases_that_cannot_be_are_refused_in_one_line_with_what_to_write() {
     let stage = Stage::sqlite();
     for (url, said) in [
@@ -90,6 +93,7 @@ fn databases_that_cannot_be_are_refused_in_one_line_with_what_to_write() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_relay_ends_with_one_line_where_its_database_is_none_of_its_own() {
     let stage = Stage::sqlite();
     let text = stage.path().join("notes.txt");

@@ -178,6 +178,7 @@ async fn a_request_with_an_idempotency_key_is_resent_if_its_reused_connection_is
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_request_with_an_idempotency_key_is_resent_if_the_packets_of_its_reused_connection_vanish() {
     if drop_packets((&std::net::TcpListener::bind("127.0.0.1:0").unwrap()).into()).is_err() {
         outboxd_test_support::skip("the privilege to filter a socket's packets: run the tests as root");

@@ -125,6 +125,7 @@ fn resident() -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn all_hostile_guests_at_once_stay_within_the_memory_that_is_promised() {
     const SLOTS: u64 = 8;
     const LIMIT: u64 = 64 << 20;

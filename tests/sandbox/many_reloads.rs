@@ -99,6 +99,7 @@ async fn swaps_under_load_fail_no_call_and_mix_no_versions() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn reloads_leave_memory_as_it_was() {
     outboxd_test_support::tools::linux_only();
     let reloads = reloads();

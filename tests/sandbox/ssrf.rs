@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use outboxd::plugin::SandboxOptions;
-use outboxd_test_support::guests;
 use outboxd_test_support::tools::{program, unshare};
 use serde_json::json;
 
@@ -40,22 +39,22 @@ pub(crate) const HOSTS: &str = "localhost LOCALHOST localhost. localhost.localdo
     127.0.0.1#@a 127.0.0.1?@a";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Linux namespaces and iproute2"]
 async fn no_form_of_an_inner_address_sends_a_single_packet() {
     if std::env::var_os(INSIDE).is_some() {
         return inside().await;
     }
-    // The guest is built here: the namespace has no network.
-    guests::guest("verbs");
     let me = std::env::current_exe().unwrap();
     let ips = "for ip in 10.0.0.1/8 172.16.0.1/12 192.168.0.1/16 169.254.169.254/16 100.64.0.1/10 198.18.0.1/15 fd00:ec2::254/64 \
         2001:db8::1/64 64:ff9b::7f00:1/96 2002:7f00:1::1/48; do ip addr add $ip dev lo; done";
     let script = format!(
-        "ip link set lo up && {ips}; exec \"$0\" --exact ssrf::no_form_of_an_inner_address_sends_a_single_packet --nocapture"
+        "ip link set lo up && {ips}; exec \"$0\" --exact ssrf::no_form_of_an_inner_address_sends_a_single_packet \
+         --include-ignored --nocapture"
     );
     program("ip", "iproute2");
     let output = unshare(&["--net"]).args(["sh", "-c", &script]).arg(me).env(INSIDE, "1").output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}");
+    assert!(output.status.success() && said.contains(" 1 passed;"), "{said}");
 }
 
 /// Listeners on every address of the namespace. They count their visitors.

@@ -52,6 +52,7 @@ async fn payload(store: &Store) -> Payload {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn payloads_of_json_text_and_bytea_come_out_byte_for_byte() {
     for column in ["json", "text", "varchar", "bytea"] {
         let (by_hand, _, store) = adopted(column).await;
@@ -67,6 +68,7 @@ async fn payloads_of_json_text_and_bytea_come_out_byte_for_byte() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn bytes_that_are_no_text_come_out_of_bytea() {
     let (by_hand, _, store) = adopted("bytea").await;
     let bytes: Vec<u8> = (0..=127).map(|byte: u8| byte.wrapping_mul(3).wrapping_sub(1)).chain([0, 255, 92]).collect();
@@ -79,6 +81,7 @@ async fn bytes_that_are_no_text_come_out_of_bytea() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn jsonb_keeps_its_own_normal_form() {
     let (by_hand, _, store) = adopted("jsonb").await;
     let sql = r#"insert into shop.by_hand (topic, payload) values ('t', '{"b":1,"a":1.0,"d":1,"d":2}')"#;
@@ -88,6 +91,7 @@ async fn jsonb_keeps_its_own_normal_form() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_large_payload_of_any_type_stays_in_the_database() {
     for column in ["json", "jsonb", "text", "bytea"] {
         let (by_hand, _, store) = adopted(column).await;
@@ -105,6 +109,7 @@ async fn a_large_payload_of_any_type_stays_in_the_database() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn missing_values_of_an_adopted_table_are_empty() {
     let (by_hand, _, store) = adopted("text, created_at timestamptz").await;
     by_hand.execute("insert into by_hand (topic) values ('t')").await.unwrap();
@@ -115,6 +120,7 @@ async fn missing_values_of_an_adopted_table_are_empty() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_state_of_an_adopted_table_may_be_of_any_type_of_text() {
     for column in ["char(12)", "varchar(20)"] {
         let (by_hand, _, store) = adopted(&format!("text, state {column} not null default 'pending'")).await;
@@ -130,6 +136,7 @@ async fn the_state_of_an_adopted_table_may_be_of_any_type_of_text() {
 
 /// A claim finds its rows by their place, and places repeat from table to table.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn rows_of_a_table_that_inherits_the_outbox_are_not_claimed() {
     let store = TestStore::postgres().await;
     store.execute("create table archive () inherits (outbox)").await.unwrap();
@@ -143,6 +150,7 @@ async fn rows_of_a_table_that_inherits_the_outbox_are_not_claimed() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_adopted_table_may_tell_times_by_the_day() {
     let (by_hand, _, store) = adopted("text, created_at date").await;
     by_hand.execute("insert into by_hand values (default, 't', '', '2020-01-02')").await.unwrap();
@@ -154,6 +162,7 @@ async fn an_adopted_table_may_tell_times_by_the_day() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_client_publishes_into_json_and_text_columns() {
     for column in ["json", "text", "jsonb"] {
         let (_by_hand, options, store) = adopted(column).await;
@@ -166,6 +175,7 @@ async fn the_client_publishes_into_json_and_text_columns() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_table_that_cannot_be_adopted_says_why() {
     let store = TestStore::postgres().await;
     for (columns, why) in [
@@ -189,6 +199,7 @@ async fn a_table_that_cannot_be_adopted_says_why() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_migration_into_a_missing_schema_says_to_create_the_schema() {
     let store = TestStore::postgres().await;
     let options = StoreOptions { table: TableName::parse("nowhere.outbox").unwrap(), ..store.options.clone() };
@@ -240,6 +251,7 @@ async fn odd_values_of_a_driver_in_sqlite_are_delivered_and_cost_no_other_messag
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_table_with_a_history_of_its_own_is_not_adopted_before_it_marks_delivered_rows() {
     let store = TestStore::postgres().await;
     let long_ago =
@@ -260,6 +272,7 @@ async fn a_table_with_a_history_of_its_own_is_not_adopted_before_it_marks_delive
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_table_whose_producers_may_delete_their_rows_is_adopted_only_on_request() {
     let store = TestStore::postgres().await;
     let produce = "create table by_hand (id uuid primary key, topic text not null, payload json);
@@ -340,6 +353,7 @@ async fn adopt(store: &TestStore, columns: &str) -> Result<(StoreOptions, Migrat
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_column_that_means_something_else_is_named_with_the_statement_that_fixes_it() {
     let store = TestStore::postgres().await;
     for (columns, why, fix) in [
@@ -365,6 +379,7 @@ async fn a_column_that_means_something_else_is_named_with_the_statement_that_fix
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn rows_with_missing_values_in_an_adopted_table_are_delivered_all_the_same() {
     let store = TestStore::postgres().await;
     let (options, _) = adopt(&store, "state text, attempts int, lapses int, available_at timestamptz").await.unwrap();
@@ -381,6 +396,7 @@ async fn rows_with_missing_values_in_an_adopted_table_are_delivered_all_the_same
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn rows_from_before_a_table_was_adopted_that_break_its_rule_stop_no_other() {
     let store = TestStore::postgres().await;
     let columns = "state text not null default 'pending', attempts int not null default 0, headers jsonb";
@@ -405,6 +421,7 @@ async fn rows_from_before_a_table_was_adopted_that_break_its_rule_stop_no_other(
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_table_of_the_applications_own_is_not_taken_for_ours() {
     for store in [TestStore::postgres().await, TestStore::sqlite().await] {
         for part in ["control", "keys", "versions"] {

@@ -35,10 +35,14 @@ macro_rules! on_every_store {
             $(#[tokio::test] async fn $body() { super::$body($crate::backend::TestStore::sqlite().await).await })*
         }
         mod mysql {
-            $(#[tokio::test] async fn $body() { super::$body($crate::backend::TestStore::mysql().await).await })*
+            $(#[tokio::test]
+            #[ignore = "needs MariaDB"]
+            async fn $body() { super::$body($crate::backend::TestStore::mysql().await).await })*
         }
         mod postgres {
-            $(#[tokio::test] async fn $body() { super::$body($crate::backend::TestStore::postgres().await).await })*
+            $(#[tokio::test]
+            #[ignore = "needs PostgreSQL"]
+            async fn $body() { super::$body($crate::backend::TestStore::postgres().await).await })*
         }
     };
 }
@@ -50,10 +54,14 @@ macro_rules! on_every_database {
             $(#[tokio::test] async fn $body() { super::$body($crate::backend::TestStore::sqlite().await).await })*
         }
         mod mysql {
-            $(#[tokio::test] async fn $body() { super::$body($crate::backend::TestStore::mysql().await).await })*
+            $(#[tokio::test]
+            #[ignore = "needs MariaDB"]
+            async fn $body() { super::$body($crate::backend::TestStore::mysql().await).await })*
         }
         mod postgres {
-            $(#[tokio::test] async fn $body() { super::$body($crate::backend::TestStore::postgres().await).await })*
+            $(#[tokio::test]
+            #[ignore = "needs PostgreSQL"]
+            async fn $body() { super::$body($crate::backend::TestStore::postgres().await).await })*
         }
     };
 }
@@ -63,10 +71,12 @@ macro_rules! on_every_server {
     ($($body:ident)*) => {
         mod mysql {
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+            #[ignore = "needs MariaDB"]
             async fn $body() { super::$body($crate::backend::TestStore::mysql().await).await })*
         }
         mod postgres {
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+            #[ignore = "needs PostgreSQL"]
             async fn $body() { super::$body($crate::backend::TestStore::postgres().await).await })*
         }
     };

@@ -43,6 +43,7 @@ fn median(mut times: Vec<Duration>) -> Duration {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_table_that_many_messages_went_through_is_at_most_three_times_as_large() {
     let measured = std::env::var("OUTBOXD_CHURN").ok();
     let churned = measured.as_deref().map_or(20_000, |number| number.parse().expect("OUTBOXD_CHURN is a number"));

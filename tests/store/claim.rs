@@ -197,6 +197,7 @@ async fn topics_may_hold_any_character(store: TestStore) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn extreme_values_on_postgres_saturate_or_wait() {
     let store = TestStore::postgres().await;
     store

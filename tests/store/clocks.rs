@@ -37,7 +37,9 @@ macro_rules! whatever_the_clock {
 macro_rules! by_the_clock_of {
     ($where:ident $server:ident $($module:ident $body:ident)*) => {
         mod $where {
-            $(#[tokio::test] async fn $body() {
+            $(#[tokio::test]
+            #[ignore = "needs PostgreSQL and libfaketime"]
+            async fn $body() {
                 let server = super::server(&super::$server);
                 crate::$module::$body(super::TestStore::postgres_on(server).await).await
             })*

@@ -106,7 +106,7 @@ async fn cancel_after(polls: u32, future: impl Future) -> bool {
 
 /// sqlx's executors are hard to name generically, so each database gets its own copy of the runner.
 macro_rules! runner {
-    ($name:ident, $database:ty) => {
+    ($(#[$ignore:meta])? $name:ident, $database:ty) => {
         mod $name {
             use super::*;
 
@@ -210,6 +210,7 @@ macro_rules! runner {
             }
 
             #[tokio::test]
+            $(#[$ignore])?
             async fn a_message_exists_if_and_only_if_its_transaction_committed() {
                 let store = prepared_store().await;
                 for scenario in list(&suite()["scenarios"]) {
@@ -235,6 +236,7 @@ macro_rules! runner {
             }
 
             #[tokio::test]
+            $(#[$ignore])?
             async fn a_publish_that_is_dropped_at_any_point_is_undone_by_the_rollback() {
                 let store = prepared_store().await;
                 let mut connection = connect(&store).await;
@@ -257,6 +259,7 @@ macro_rules! runner {
             }
 
             #[tokio::test]
+            $(#[$ignore])?
             async fn a_transaction_that_the_database_has_ended_is_refused_with_the_reason() {
                 let store = prepared_store().await;
                 let run = Run::new(&store, "ended".into());
@@ -275,6 +278,14 @@ macro_rules! runner {
     };
 }
 
-runner!(postgres, sqlx::Postgres);
-runner!(mysql, sqlx::MySql);
+runner!(
+    #[ignore = "needs PostgreSQL"]
+    postgres,
+    sqlx::Postgres
+);
+runner!(
+    #[ignore = "needs MariaDB"]
+    mysql,
+    sqlx::MySql
+);
 runner!(sqlite, sqlx::Sqlite);

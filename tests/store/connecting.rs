@@ -20,6 +20,7 @@ async fn finding(options: &StoreOptions, check: &str) -> Finding {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn a_pooler_in_session_mode_is_as_good_as_none() {
     let store = TestStore::postgres().await;
     let pooler = tokio::task::spawn_blocking(TestPgBouncer::of_sessions).await.unwrap();
@@ -41,6 +42,7 @@ async fn a_pooler_in_session_mode_is_as_good_as_none() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn a_pooler_in_transaction_mode_that_was_not_configured_is_refused_and_its_sessions_stay_as_they_were() {
     let store = TestStore::postgres().await;
     let pooler = tokio::task::spawn_blocking(TestPgBouncer::shared).await.unwrap();
@@ -56,6 +58,7 @@ async fn a_pooler_in_transaction_mode_that_was_not_configured_is_refused_and_its
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn a_relay_does_not_wait_if_a_pooler_refuses_for_good() {
     let store = TestStore::postgres().await;
     let poolers = || (TestPgBouncer::of_statements(), TestPgBouncer::of_sessions());
@@ -88,6 +91,7 @@ async fn a_relay_does_not_wait_if_a_pooler_refuses_for_good() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn urls_of_libpq_are_taken_or_refused_with_advice() {
     let store = TestStore::postgres().await;
     // The URL has a user, no host, and the folder of a socket.
@@ -115,6 +119,7 @@ async fn an_sqlite_url_without_a_file_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn row_level_security_that_hides_messages_from_a_role_is_found() {
     let store = TestStore::postgres().await;
     let role = format!("hidden_{}", store.options.url.split(['/', '?']).find(|part| part.starts_with("test")).unwrap());
@@ -143,6 +148,7 @@ async fn row_level_security_that_hides_messages_from_a_role_is_found() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_sequence_behind_its_table_is_found_with_the_statement_that_moves_it() {
     let store = TestStore::postgres().await;
     store.publish(vec![draft(TOPIC); 20]).await;
@@ -157,6 +163,7 @@ async fn a_sequence_behind_its_table_is_found_with_the_statement_that_moves_it()
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_standby_is_found_and_its_refusals_are_worth_another_try() {
     let server = tokio::task::spawn_blocking(TestPostgres::start).await.unwrap();
     let store = TestStore::postgres_on(&server).await;
@@ -186,6 +193,7 @@ async fn a_standby_is_found_and_its_refusals_are_worth_another_try() {
 
 /// Citus is not installed for the tests. The table has the columns of its catalog `pg_dist_partition` that tell a table's kind.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_local_outbox_beside_distributed_tables_of_citus_is_warned_of() {
     let store = TestStore::postgres().await;
     let catalog = r#"create table orders (id bigint); create table public.pg_dist_partition

@@ -371,6 +371,7 @@ fn settlement(lease: Lease, transition: Transition) -> Settlement {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL and MariaDB"]
 fn memory_sqlite_mysql_and_postgres_answer_alike() {
     let sequences_min = outboxd_test_support::setting("OUTBOXD_DIFFERENTIAL_SEQUENCES").unwrap_or(SEQUENCES);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("runtime");

@@ -123,6 +123,7 @@ async fn node_pg() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn psql() {
     let (store, database) = shop().await;
     for case in cases() {
@@ -148,6 +149,7 @@ async fn psql() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn sqlx_in_both_protocols() {
     let (store, _) = shop().await;
     let mut connection = store.postgres_connection().await;
@@ -197,6 +199,7 @@ async fn attempt(connection: &mut PgConnection, protocol: &str, case: &Case) -> 
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn everything_that_was_given_to_the_function_arrives() {
     let (store, _) = shop().await;
     let mut connection = store.postgres_connection().await;
@@ -222,6 +225,7 @@ async fn everything_that_was_given_to_the_function_arrives() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_function_refuses_a_payload_above_the_limit() {
     let (store, _) = shop().await;
     let mut connection = store.postgres_connection().await;

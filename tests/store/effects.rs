@@ -184,6 +184,7 @@ async fn a_copy_that_has_ended_or_expired_suppresses_no_new_one(store: TestStore
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_postgres_table_whose_dedup_keys_are_short_and_unique_by_themselves_takes_every_copy() {
     let store = TestStore::postgres().await;
     store.execute("alter table outbox alter dedup_key type varchar(36), add unique (dedup_key)").await.unwrap();
@@ -195,6 +196,7 @@ async fn a_postgres_table_whose_dedup_keys_are_short_and_unique_by_themselves_ta
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_postgres_table_whose_dedup_keys_are_too_short_for_a_digest_takes_copies_without_one() {
     let store = TestStore::postgres().await;
     store.execute("alter table outbox alter dedup_key type varchar(31)").await.unwrap();

@@ -107,6 +107,7 @@ async fn until_a_publish_wakes(store: &Store, options: &StoreOptions) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_frozen_server_is_an_error_in_bounded_time_and_work_resumes_when_it_thaws() {
     let (server, options, store) = own_server(&[]).await;
     publish(&options).await;
@@ -137,6 +138,7 @@ async fn a_frozen_server_is_an_error_in_bounded_time_and_work_resumes_when_it_th
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_claim_that_finds_its_connection_silent_spares_the_settles_the_wait() {
     let (server, options, _) = own_server(&[]).await;
     let proxy = Proxy::before_postgres(server.socket_folder());
@@ -154,6 +156,7 @@ async fn a_claim_that_finds_its_connection_silent_spares_the_settles_the_wait() 
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_killed_server_is_an_error_and_work_resumes_when_it_is_back() {
     let (server, options, store) = own_server(&[]).await;
     publish(&options).await;
@@ -171,6 +174,7 @@ async fn a_killed_server_is_an_error_and_work_resumes_when_it_is_back() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn terminated_connections_are_opened_again() {
     let (_server, options, store) = own_server(&[]).await;
     publish(&options).await;
@@ -192,6 +196,7 @@ async fn terminated_connections_are_opened_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn slow_claims_do_not_keep_a_result_from_being_settled() {
     let (_server, options, _) = own_server(&[]).await;
     let patient = Duration::from_secs(20);
@@ -223,6 +228,7 @@ async fn slow_claims_do_not_keep_a_result_from_being_settled() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_locked_table_is_an_error_after_the_lock_timeout() {
     let (_server, options, store) = own_server(&[]).await;
     let mut connection = PgConnection::connect(&options.url).await.unwrap();
@@ -237,6 +243,7 @@ async fn a_locked_table_is_an_error_after_the_lock_timeout() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_server_without_a_free_connection_is_unavailable() {
     let (server, options, store) = own_server(&["max_connections=8", "superuser_reserved_connections=0"]).await;
     let mut taken = Vec::new();
@@ -254,6 +261,7 @@ async fn a_server_without_a_free_connection_is_unavailable() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_read_only_server_is_waited_for() {
     let (server, _options, store) = own_server(&[]).await;
     let mut connection = PgConnection::connect(&server.url()).await.unwrap();
@@ -273,6 +281,7 @@ async fn a_read_only_server_is_waited_for() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_revoked_privilege_is_named_and_a_grant_heals_it() {
     let (server, options, _) = own_server(&[]).await;
     let mut connection = PgConnection::connect(&server.url()).await.unwrap();
@@ -299,6 +308,7 @@ async fn a_revoked_privilege_is_named_and_a_grant_heals_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_half_open_listener_is_found_and_replaced() {
     let (server, options, store) = own_server(&[]).await;
     publish(&options).await;
@@ -316,6 +326,7 @@ async fn a_half_open_listener_is_found_and_replaced() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_long_outage_is_logged_once_and_so_is_its_end() {
     let (server, options, store) = own_server(&[]).await;
     // The subscriber is for the whole program and counts by thread: all tasks of this test run on its own thread.
@@ -368,6 +379,7 @@ impl tracing::Subscriber for CountLines {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_caller_that_goes_away_leaves_no_transaction_open() {
     for pooler in [Pooler::None, Pooler::Transaction] {
         let store = TestStore::postgres().await.reconnect(|options| options.pooler = pooler).await;

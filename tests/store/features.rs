@@ -88,6 +88,7 @@ async fn printed_migrations_enable_the_features_only_for_a_new_outbox(store: Tes
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_upgrade_makes_the_sequence_of_sleeping_relays_logged() {
     let store = TestStore::postgres().await;
     store.execute("alter sequence outbox_asleep set unlogged").await.unwrap();

@@ -229,6 +229,7 @@ async fn discard_as_the_turn_comes(
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_message_that_is_discarded_as_its_turn_comes_does_not_block_its_key() {
     let store = patient_store().await;
     let (published, discard, mut arranging) = discard_as_the_turn_comes(&store).await;
@@ -241,6 +242,7 @@ async fn a_message_that_is_discarded_as_its_turn_comes_does_not_block_its_key() 
 
 /// Two people act at once; both messages of the key could run otherwise.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_message_that_is_redriven_as_its_key_is_skipped_keeps_its_turn() {
     let store = patient_store().await;
     let published = store.publish_keyed(&["a", "a"]).await;
@@ -262,6 +264,7 @@ async fn a_message_that_is_redriven_as_its_key_is_skipped_keeps_its_turn() {
 
 /// A browser that is closed drops its request like this.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_discard_whose_asker_goes_away_does_not_block_the_key() {
     let store = patient_store().await;
     let (published, discard, mut arranging) = discard_as_the_turn_comes(&store).await;

@@ -63,6 +63,7 @@ async fn delivered_messages_are_counted_by_a_sample_and_all_others_are_counted_a
 
 /// A query that counts all delivered messages would read 9,000 pages.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn peoples_queries_on_postgres_do_not_read_delivered_messages() {
     let store = TestStore::postgres().await;
     store.publish(vec![draft("topic.0"); 3]).await;

@@ -139,6 +139,7 @@ pub async fn wait_until_one_waits_for_a_lock(watching: &mut PgConnection) {
 
 /// Two statements that lock keys in different orders could deadlock.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_statement_that_ends_turns_locks_their_keys_in_one_order() {
     for what in ["deletes", "settles", "discards"] {
         let store = TestStore::postgres().await;
@@ -185,6 +186,7 @@ async fn a_statement_that_ends_turns_locks_their_keys_in_one_order() {
 
 /// The statement does not wait for the lock, so a later one must find the free place.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_place_stays_free_for_a_message_that_was_locked_as_it_was_looked_for() {
     let store = TestStore::postgres().await;
     let published = store.publish_keyed(&["a"; 4]).await;
@@ -206,6 +208,7 @@ async fn a_place_stays_free_for_a_message_that_was_locked_as_it_was_looked_for()
 
 /// The outcome of the locked message is unknown, and the key's counts must not be lost.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_key_is_not_forgotten_while_its_only_message_is_locked() {
     let store = TestStore::postgres().await;
     let published = store.publish_keyed(&["a"]).await;

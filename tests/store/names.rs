@@ -45,6 +45,7 @@ async fn goes_round(options: &StoreOptions, payload: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn odd_names_work_on_postgres_beside_each_other() {
     let store = TestStore::postgres().await;
     let long = ["x".repeat(63), format!("{}y", "x".repeat(62)), "é".repeat(31)];
@@ -70,6 +71,7 @@ async fn odd_names_work_on_sqlite_beside_each_other() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn odd_names_work_on_mysql_beside_each_other() {
     let (store, long) = (TestStore::mysql().await, "x".repeat(63));
     // The names of procedures and checks ignore case.
@@ -79,6 +81,7 @@ async fn odd_names_work_on_mysql_beside_each_other() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn odd_schemas_work() {
     let store = TestStore::postgres().await;
     for schema in ["Sales", "sa.les", "quo\"te", "; drop schema shop cascade; --", "日本"] {
@@ -89,6 +92,7 @@ async fn odd_schemas_work() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn quoting_is_the_servers_own() {
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;
@@ -106,6 +110,7 @@ async fn quoting_is_the_servers_own() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn neither_search_path_nor_role_settings_decide_anything() {
     let store = TestStore::postgres().await;
     store
@@ -130,6 +135,7 @@ async fn neither_search_path_nor_role_settings_decide_anything() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn another_tables_messages_wake_nobody() {
     let store = TestStore::postgres().await;
     let other = StoreOptions { table: TableName::parse("shop.other").unwrap(), ..store.options.clone() };

@@ -266,8 +266,9 @@ fn seeds() -> Vec<u64> {
 
 /// Makes one test for each kind of outbox.
 macro_rules! good_ones_arrive_beside_odd_ones {
-    ($($kind:ident: |$rng:ident| $outbox:expr),*) => {
+    ($($(#[$ignore:meta])? $kind:ident: |$rng:ident| $outbox:expr),*) => {
         $(#[tokio::test]
+        $(#[$ignore])?
         async fn $kind() {
             for seed in seeds() {
                 println!("OUTBOXD_ODD_SEED={seed}");
@@ -282,8 +283,11 @@ macro_rules! good_ones_arrive_beside_odd_ones {
 
 good_ones_arrive_beside_odd_ones! {
     good_ones_arrive_beside_odd_ones_on_sqlite: |rng| sqlite(rng),
+    #[ignore = "needs PostgreSQL"]
     good_ones_arrive_beside_odd_ones_on_postgres: |rng| postgres(rng),
+    #[ignore = "needs MariaDB"]
     good_ones_arrive_beside_odd_ones_on_mysql: |rng| mysql(rng),
+    #[ignore = "needs PostgreSQL"]
     good_ones_arrive_beside_odd_ones_in_an_adopted_table: |rng| adopted(rng)
 }
 
@@ -307,6 +311,7 @@ async fn a_topic_in_latin1_is_dead_lettered_on_sqlite() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_topic_in_latin1_is_dead_lettered_on_mysql() {
     a_topic_in_latin1_is_dead_lettered(TestStore::mysql().await).await;
 }

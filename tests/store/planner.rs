@@ -141,6 +141,7 @@ impl Cost {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_claim_reads_only_the_rows_that_it_takes() {
     let store = populated().await;
     let mut connection = store.postgres_connection().await;
@@ -166,6 +167,7 @@ async fn a_claim_reads_only_the_rows_that_it_takes() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn settles_renewals_and_releases_search_by_id() {
     let store = populated().await;
     let mut connection = store.postgres_connection().await;
@@ -188,6 +190,7 @@ async fn settles_renewals_and_releases_search_by_id() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn due_topics_cost_an_index_probe_each() {
     let store = populated().await;
     let mut connection = store.postgres_connection().await;
@@ -200,6 +203,7 @@ async fn due_topics_cost_an_index_probe_each() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn thousands_of_topics_cost_probes_and_not_rows() {
     let store = TestStore::postgres().await;
     let fill = "alter table outbox disable trigger user;
@@ -217,6 +221,7 @@ async fn thousands_of_topics_cost_probes_and_not_rows() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn purge_and_redrive_read_only_the_rows_that_they_take() {
     let store = populated().await;
     let mut connection = store.postgres_connection().await;
@@ -238,6 +243,7 @@ async fn purge_and_redrive_read_only_the_rows_that_they_take() {
 
 /// The test tries all combinations of disabled plan nodes, with and without statistics, with generic and custom plans.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn no_planner_setting_makes_a_claim_take_too_many() {
     const SWITCHES: [&str; 8] = [
         "enable_hashjoin",
@@ -303,6 +309,7 @@ async fn no_planner_setting_makes_a_claim_take_too_many() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_large_redrive_and_a_large_purge_go_in_small_steps() {
     let store = TestStore::postgres().await;
     let fill = "alter table outbox disable trigger user;

@@ -22,6 +22,7 @@ const UNORDER: &str = include_str!("../../host/store/src/postgres/sql/unorder.sq
 
 /// Many messages are held for keys that are blocked or rest, beside keys that go on.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_claim_by_key_reads_no_held_message() {
     let store = TestStore::postgres().await;
     let rows = rows();
@@ -98,6 +99,7 @@ async fn write_turns(connection: &mut PgConnection, is_ordered: bool) -> String 
 
 /// Most of the key's messages were let go before.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn letting_messages_go_reads_only_those_that_are_still_held() {
     let store = TestStore::postgres().await;
     let rows = rows();
@@ -125,6 +127,7 @@ async fn letting_messages_go_reads_only_those_that_are_still_held() {
 
 /// A hundred turns end among many keys.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_end_of_turns_reads_only_their_keys() {
     let store = TestStore::postgres().await;
     let rows = rows();
@@ -189,6 +192,7 @@ async fn the_end_of_turns_reads_only_their_keys() {
 
 /// A thousand new keys are not analysed yet, so plans expect only a few.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn new_keys_are_not_compared_each_with_each() {
     let store = TestStore::postgres().await;
     let fill = "alter table outbox disable trigger user;
@@ -225,6 +229,7 @@ async fn new_keys_are_not_compared_each_with_each() {
 
 /// Connections keep their plans, and a relay may start long before its first backlog.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
     let store = TestStore::postgres().await;
     for table in ["outbox", "outbox_keys"] {
@@ -304,6 +309,7 @@ async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
 
 /// Each message of a busy key leaves two old versions of the key's row, which an open snapshot keeps.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn polls_and_claims_skip_the_old_versions_of_a_busy_key() {
     let store = TestStore::postgres().await;
     // An adopted table may have it.

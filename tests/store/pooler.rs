@@ -31,6 +31,7 @@ async fn pooled() -> (TestStore, StoreOptions) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn many_relays_share_two_server_connections() {
     const MESSAGES: usize = 300;
     let (store, options) = pooled().await;
@@ -71,6 +72,7 @@ async fn many_relays_share_two_server_connections() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn timeouts_hold_behind_the_pooler() {
     let (store, options) = pooled().await;
     let relay = Store::connect(&StoreOptions { lock_timeout: Duration::from_millis(200), ..options }).await.unwrap();
@@ -87,6 +89,7 @@ async fn timeouts_hold_behind_the_pooler() {
 
 /// The relay's host vanishes between a claim and its commit, and the pooler does not notice.
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn rows_that_a_lost_host_had_locked_are_free_again_soon() {
     let (store, options) = pooled().await;
     let proxy = Proxy::before(TestPgBouncer::shared().socket());
@@ -131,6 +134,7 @@ async fn rows_that_a_lost_host_had_locked_are_free_again_soon() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn people_and_migrations_come_through() {
     let (store, options) = pooled().await;
     let table = TableName::parse("shop.fresh").unwrap();
@@ -160,6 +164,7 @@ async fn people_and_migrations_come_through() {
 
 /// A query of two messages is at risk: a pooler may lend the server connection to another client between them.
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn relays_that_start_at_once_each_hear_their_own_answer() {
     let (_store, options) = pooled().await;
     let relays: Vec<_> = (0..8)
@@ -179,6 +184,7 @@ async fn relays_that_start_at_once_each_hear_their_own_answer() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn a_producer_behind_the_pooler_publishes() {
     let (store, options) = pooled().await;
     // Every program behind such a pooler must do without named statements.
@@ -195,6 +201,7 @@ async fn a_producer_behind_the_pooler_publishes() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn a_direct_url_listens_past_the_pooler() {
     let (store, options) = pooled().await;
     let listen_url = Some(store.options.url.clone());
@@ -213,6 +220,7 @@ async fn a_direct_url_listens_past_the_pooler() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn a_direct_url_vacuums_past_the_pooler() {
     let (store, options) = pooled().await;
     let listen_url = Some(store.options.url.clone());

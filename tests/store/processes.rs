@@ -169,6 +169,7 @@ async fn a_migration_killed_half_way_is_no_hindrance() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_terminated_migration_on_postgres_leaves_nothing_behind() {
     let store = TestStore::postgres().await;
     let options =
@@ -232,6 +233,7 @@ async fn a_file_that_cannot_be_used_says_why() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_full_disk_is_said_and_survived() {
     let disk = SmallDisk::mount(2);
     let url = format!("sqlite:{}", disk.folder().join("outbox.db").display());

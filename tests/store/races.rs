@@ -49,6 +49,7 @@ async fn until_somebody_waits(store: &TestStore) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_publish_that_met_its_dedup_key_uncommitted_answers_the_first_ones_id_when_that_commits() {
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;
@@ -63,6 +64,7 @@ async fn a_publish_that_met_its_dedup_key_uncommitted_answers_the_first_ones_id_
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_publish_that_met_its_dedup_key_uncommitted_inserts_when_the_first_rolls_back() {
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;
@@ -79,6 +81,7 @@ async fn a_publish_that_met_its_dedup_key_uncommitted_inserts_when_the_first_rol
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_publish_that_met_a_row_being_purged_inserts_again() {
     let store = TestStore::postgres().await;
     let old = store.publish_one(draft("a").dedup_key("k")).await;
@@ -96,6 +99,7 @@ async fn a_publish_that_met_a_row_being_purged_inserts_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn every_publish_of_a_contended_key_answers_an_id_though_rows_vanish() {
     const PRODUCERS: usize = 6;
     const EACH: usize = 60;
@@ -139,6 +143,7 @@ async fn every_publish_of_a_contended_key_answers_an_id_though_rows_vanish() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_repeatable_read_producer_is_told_to_try_again() {
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;
@@ -153,6 +158,7 @@ async fn a_repeatable_read_producer_is_told_to_try_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_rolled_back_message_or_savepoint_never_was() {
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;
@@ -172,6 +178,7 @@ async fn a_rolled_back_message_or_savepoint_never_was() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_message_is_seen_when_it_is_committed_however_late() {
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;
@@ -186,6 +193,7 @@ async fn a_message_is_seen_when_it_is_committed_however_late() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_prepared_transaction_publishes_when_it_is_committed_though_a_relay_sleeps() {
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;

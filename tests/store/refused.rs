@@ -36,6 +36,7 @@ async fn in_latin1() -> TestStore {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_error_that_the_encoding_lacks_is_written_in_plain_letters_beside_all_others() {
     let store = in_latin1().await;
     store.publish(vec![draft(TOPIC); 3]).await;
@@ -71,6 +72,7 @@ async fn an_error_that_the_encoding_lacks_is_written_in_plain_letters_beside_all
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_error_is_cut_to_the_length_of_its_column() {
     let store = TestStore::postgres().await;
     store.execute("alter table outbox alter column last_error type varchar(40)").await.unwrap();
@@ -194,6 +196,7 @@ async fn listed(store: &TestStore) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_failing_trigger_on_mysql_rejects_only_its_row() {
     let store = TestStore::mysql().await;
     store.execute("create table orders (required int not null, state enum('sent'))").await.unwrap();

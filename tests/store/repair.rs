@@ -199,6 +199,7 @@ async fn errors(store: &TestStore, search_path: &str, prefix: &str) -> Vec<Strin
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_routines_of_a_renamed_schema_fail_until_they_are_repaired_even_if_its_name_is_used_again() {
     for (old, new) in [("acme", "x_acme"), ("\"user\"", "\"It's a.b\"")] {
         let store = TestStore::postgres().await;
@@ -225,6 +226,7 @@ async fn the_routines_of_a_renamed_schema_fail_until_they_are_repaired_even_if_i
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_copy_also_fails_after_its_connection_has_changed_to_the_search_path_of_the_source() {
     let store = TestStore::postgres().await;
     migrate(&tenant(&store, "acme").await).await.unwrap();
@@ -241,6 +243,7 @@ async fn a_copy_also_fails_after_its_connection_has_changed_to_the_search_path_o
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_connection_may_change_its_search_path_between_two_tenants() {
     let store = TestStore::postgres().await;
     migrate(&tenant(&store, "acme").await).await.unwrap();
@@ -253,6 +256,7 @@ async fn a_connection_may_change_its_search_path_between_two_tenants() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_schema_that_is_cloned_by_replacing_its_name_works_at_once() {
     let store = TestStore::postgres().await;
     let printed =
@@ -265,6 +269,7 @@ async fn a_schema_that_is_cloned_by_replacing_its_name_works_at_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_repair_keeps_the_grants_and_settings_of_a_routine() {
     let store = TestStore::postgres().await;
     let changes = "revoke execute on function outbox_publish from public;
@@ -284,6 +289,7 @@ async fn a_repair_keeps_the_grants_and_settings_of_a_routine() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn endpoints_that_row_security_or_a_restore_may_hide_are_an_error_instead_of_none() {
     let server = TestPostgres::start();
     let store = TestStore::postgres_on(&server).await;
@@ -317,6 +323,7 @@ async fn endpoints_that_row_security_or_a_restore_may_hide_are_an_error_instead_
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn procedures_that_are_copied_to_another_database_use_its_outbox() {
     let (source, copy) = (TestStore::mysql().await, TestStore::mysql().await);
     let table = TableName::parse(&format!("{}.outbox", crate::mysql::database(&source))).unwrap();
@@ -334,6 +341,7 @@ async fn procedures_that_are_copied_to_another_database_use_its_outbox() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn mysqls_views_can_be_filtered_in_any_collation() {
     let store = TestStore::mysql().await;
     for collation in ["utf8mb4_general_ci", "utf8mb4_unicode_ci", "utf8mb4_bin"] {

@@ -134,6 +134,7 @@ async fn back_to_version_2(store: &TestStore) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_table_of_version_2_goes_on_and_its_keys_may_be_limited() {
     goes_on_from_version_2(TestStore::sqlite().await).await;
     goes_on_from_version_2(TestStore::postgres().await).await;
@@ -153,6 +154,7 @@ async fn goes_on_from_version_2(store: TestStore) {
 
 /// A claim may lock the keys before the messages, a settle the messages before the keys.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_migration_lets_relays_go_on_that_hold_its_locks() {
     let store = TestStore::postgres().await;
     store.publish_keyed(&["a"]).await;
@@ -181,6 +183,7 @@ async fn a_migration_lets_relays_go_on_that_hold_its_locks() {
 
 /// A backup holds a table like this, and so does a person who forgot a transaction.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_migration_that_waits_for_a_reader_lets_producers_pass() {
     let store = TestStore::postgres().await;
     store.execute("create table by_hand (id uuid primary key, topic text not null, payload json)").await.unwrap();
@@ -203,6 +206,7 @@ async fn a_migration_that_waits_for_a_reader_lets_producers_pass() {
 
 /// An index on the head would be written at each change of turns.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn no_index_of_the_keys_speaks_of_their_heads() {
     let store = TestStore::postgres().await;
     back_to_version_2(&store).await;
@@ -216,6 +220,7 @@ async fn no_index_of_the_keys_speaks_of_their_heads() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_migration_takes_the_index_that_was_made_beforehand() {
     let store = TestStore::postgres().await;
     back_to_version_2(&store).await;
@@ -232,6 +237,7 @@ async fn a_migration_takes_the_index_that_was_made_beforehand() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_printed_migrations_make_the_table() {
     let store = TestStore::postgres().await;
     let table = outboxd_store::TableName::parse("\"Odd \"\" one\"").unwrap();
@@ -250,6 +256,7 @@ async fn the_printed_migrations_make_the_table() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_table_of_version_1_is_ordered_by_id_and_its_relays_may_use_the_new_tables() {
     let store = TestStore::postgres().await;
     let keyed = || crate::backend::draft(crate::backend::TOPIC).key("a");

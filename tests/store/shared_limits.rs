@@ -58,6 +58,7 @@ mod tables {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_upgrade_grants_the_table_to_relays_and_not_to_browsers() {
     let server = outboxd_test_support::postgres::TestPostgres::start();
     let store = TestStore::postgres_on(&server).await;
@@ -74,6 +75,7 @@ async fn the_upgrade_grants_the_table_to_relays_and_not_to_browsers() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_limit_does_not_wait_for_the_connections_of_operators() {
     let long = std::time::Duration::from_secs(60);
     let store = TestStore::postgres()

@@ -62,6 +62,7 @@ async fn messages_and_keys_before_the_bound_are_claimed_while_a_snapshot_is_open
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_replication_slot_that_holds_vacuum_back_is_named_with_its_age() {
     let primary = TestPostgres::start();
     let store = TestStore::postgres_on(&primary).await;

@@ -162,6 +162,7 @@ async fn reject_claims_of(store: &TestStore, id: MessageId) {
 
 /// The settle's statement begins before another relay holds a new message of the key, and gets the key's lock after that.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_key_is_kept_if_a_message_was_held_during_its_settle() {
     let store = TestStore::postgres().await;
     store.publish_keyed(&["a"]).await;

@@ -196,6 +196,7 @@ async fn sweep(
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn on_postgres_an_operation_cut_off_anywhere_is_done_or_not_and_a_second_try_ends_it() {
     let store = TestStore::postgres().await;
     let proxy = Proxy::before_postgres(TestPostgres::shared().socket_folder());
@@ -204,6 +205,7 @@ async fn on_postgres_an_operation_cut_off_anywhere_is_done_or_not_and_a_second_t
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn on_mysql_an_operation_cut_off_anywhere_is_done_or_not_and_a_second_try_ends_it() {
     let store = TestStore::mysql().await;
     let proxy = Proxy::before(TestMySql::shared().socket());

@@ -69,11 +69,13 @@ where
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_helpers_work_on_postgres() {
     helpers_work::<PgConnection>(TestPostgres::shared().database()).await;
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn the_helpers_work_on_mysql() {
     helpers_work::<MySqlConnection>(TestMySql::shared().database()).await;
 }

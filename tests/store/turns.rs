@@ -90,6 +90,7 @@ async fn a_key_that_may_go_on_is_found_behind_many_that_have_nothing_left(store:
 
 /// Claims of other relays lock rows like this, and so does a long transaction.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_claim_of_one_slot_finds_a_head_behind_others_that_are_locked() {
     let store = TestStore::postgres().await;
     let keys = ["a", "b", "c", "d", "e", "f"];

@@ -60,6 +60,7 @@ async fn without_autovacuum(store: &TestStore) -> PgConnection {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn dead_rows_are_vacuumed_when_they_are_enough_and_again_after_a_failure() {
     let (store, mut connection) = stage().await;
     let mut last = 0.0;
@@ -85,6 +86,7 @@ async fn dead_rows_are_vacuumed_when_they_are_enough_and_again_after_a_failure()
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_snapshot_that_keeps_the_dead_does_not_bring_vacuum_after_vacuum() {
     let (store, mut connection) = stage().await;
     // The fill factor leaves room for one row per page.
@@ -111,6 +113,7 @@ async fn a_snapshot_that_keeps_the_dead_does_not_bring_vacuum_after_vacuum() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn nobody_waits_for_another_vacuum() {
     let (store, mut connection) = stage().await;
     let mut other = store.postgres_connection().await;
@@ -130,6 +133,7 @@ async fn nobody_waits_for_another_vacuum() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_vacuuming_session_is_not_named_as_the_holder_of_a_snapshot() {
     let (store, mut connection) = stage().await;
     let fill = "insert into outbox (topic, payload, available_at)
@@ -156,6 +160,7 @@ async fn a_vacuuming_session_is_not_named_as_the_holder_of_a_snapshot() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_role_that_does_not_own_the_table_works_on_and_asks_for_no_vacuum() {
     let (store, mut connection) = stage().await;
     store

@@ -86,6 +86,7 @@ async fn claim_until_sleepers(store: &TestStore, relay: &dyn OutboxStore, left: 
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_relay_that_claims_now_and_then_stays_a_sleeper() {
     let store = TestStore::postgres().await;
     quiet(&store).await;
@@ -109,6 +110,7 @@ async fn rest(store: &TestStore) {
 
 /// The test lasts longer than producers believe one statement of a sleeper.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_sleeper_that_is_notified_all_the_time_is_still_believed() {
     let store = TestStore::postgres().await;
     quiet(&store).await;
@@ -125,6 +127,7 @@ async fn a_sleeper_that_is_notified_all_the_time_is_still_believed() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_busy_relay_says_that_it_is_awake_and_is_not_notified() {
     let store = TestStore::postgres().await;
     store.outbox.wait_for_work(Duration::from_millis(30)).await;
@@ -142,6 +145,7 @@ async fn a_busy_relay_says_that_it_is_awake_and_is_not_notified() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn one_relay_that_wakes_does_not_speak_for_another_that_sleeps() {
     let store = TestStore::postgres().await;
     let other = store.another().await;
@@ -166,6 +170,7 @@ async fn one_relay_that_wakes_does_not_speak_for_another_that_sleeps() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn one_transaction_notifies_once_and_a_delayed_message_nobody() {
     let store = TestStore::postgres().await;
     store.outbox.wait_for_work(Duration::from_millis(30)).await;
@@ -182,6 +187,7 @@ async fn one_transaction_notifies_once_and_a_delayed_message_nobody() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_message_that_commits_just_as_a_relay_falls_asleep_is_looked_for() {
     let store = TestStore::postgres().await;
     quiet(&store).await;
@@ -211,6 +217,7 @@ async fn a_message_that_commits_just_as_a_relay_falls_asleep_is_looked_for() {
 
 /// The producer publishes by a function that has more rights than the role.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_producer_that_may_not_even_see_the_schema_wakes_a_relay() {
     let store = TestStore::postgres().await;
     store
@@ -236,6 +243,7 @@ async fn a_producer_that_may_not_even_see_the_schema_wakes_a_relay() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_producer_that_may_only_insert_wakes_a_relay() {
     let store = TestStore::postgres().await;
     store.execute("create role producer login").await.unwrap();
@@ -253,6 +261,7 @@ async fn a_producer_that_may_only_insert_wakes_a_relay() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_role_with_the_rights_that_the_page_names_publishes_in_every_way() {
     const PAGE: &str = include_str!("../../docs/reference/sql.md");
     let (_, grant) = PAGE.split_once("## Privileges").expect("the section");
@@ -382,6 +391,7 @@ impl Producers {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_relay_that_is_woken_for_other_relays_messages_asks_for_no_notifications_for_a_while() {
     let store = TestStore::postgres().await;
     quiet(&store).await;

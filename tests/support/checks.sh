@@ -55,9 +55,17 @@ check() {
 }
 
 # tested ARGUMENTS…: runs `cargo test` on the workspace or a --package, and prints the failures and the counts. A failed run keeps the whole output.
+# It includes the tests that are ignored only because they need something, unless the arguments choose among ignored tests.
 tested() {
-    local log status scope=--workspace
+    local log status skips scope=--workspace
     [ "$1" != --package ] || scope=
+    [[ " $* " = *' -- '* ]] || set -- "$@" --
+    if [[ ! " $* " =~ \ --(ignored|include-ignored|doc)\  ]]; then
+        # With --bench, the harness runs no test, and lists each with its reason for being ignored. --list leaves that out.
+        skips="$(cargo test --locked $scope "$@" --bench 2>&1 </dev/null | awk -f tests/support/other-parts.awk)" || return
+        # shellcheck disable=SC2086 # One word for each option.
+        set -- "$@" --include-ignored $skips
+    fi
     log="$(mktemp "$report/cargo-test-XXXXXX")"
     cargo test --locked $scope --no-fail-fast "$@" 2>&1 </dev/null | tee "$log" |
         { grep -a --line-buffered -E '^ +Compiling outboxd|has been running for over' || true; } && status=0 || status=$?
@@ -79,17 +87,18 @@ with_program() {
     if type -P "$1" >/dev/null; then "${@:2}"; else echo "$1: install it" >>"$report/skipped"; fi
 }
 
-# Prints the steps, failed tests and skipped tests, and exits. In CI, a skipped test is a failure.
+# Prints the steps, failed tests and skipped tests, and exits. A skipped test is a failure.
 conclude() {
-    [ -z "${CI:-}" ] || [ ! -s "$report/skipped" ] || failed=1
+    [ ! -s "$report/skipped" ] || failed=1
     [ -n "${is_outermost:-}" ] || exit $failed
     printf '\n'
     cat "$report/steps"
     printf '%-7s %4ds  %s\n' "$([ $failed = 0 ] && echo ok || echo FAILED)" $SECONDS 'in all'
     [ ! -s "$report/failed" ] || { printf '\nFailed tests (their output is in %s):\n' "$report" && head -n 60 "$report/failed"; }
     if [ -s "$report/skipped" ]; then
-        printf '\nSkipped tests, and what they need%s:\n' "${CI:+ (CI may skip none)}"
+        printf '\nSkipped tests, and what they need:\n'
         sort "$report/skipped" | uniq -c | sort -rn
+        printf '\nA skipped test counts as a failure. "cargo test" runs only the tests that need nothing but the compilers.\n'
     else
         printf '\nNothing was skipped.\n'
     fi

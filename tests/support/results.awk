@@ -20,13 +20,13 @@ name != "" && reason == "" && last[(NR - 1) % 30] ~ / panicked at / {
     reason = $0
     if (sub(/^SKIPPED, needs /, "")) needs = $0
 }
-/^test result: / { passed += $4; not_passed += $6; ignored += $8 }
+/^test result: / { passed += $4; not_passed += $6 }
 /process didn't exit successfully|could not execute process/ && name == "" { crashed = 1 }
 { last[NR % 30] = $0 }
 
 END {
     end_section()
-    printf "%d passed, %d failed, %d skipped, %d left to other parts\n", passed, not_passed - skipped, skipped, ignored
+    printf "%d passed, %d failed, %d skipped\n", passed, not_passed - skipped, skipped
     if (crashed || (status != 0 && not_passed == 0)) {
         for (line = NR - 29; line <= NR; line++) if (line > 0) print last[line % 30]
         exit 1

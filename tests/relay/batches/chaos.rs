@@ -20,6 +20,7 @@ const MESSAGES: usize = 300;
 const KILLS_MIN: usize = 4;
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn nothing_is_lost_and_the_bad_message_dies_alone() {
     let (mut entry, server, receiver) = (Entry::begin("batches on postgres"), TestPostgres::start(), Receiver::start());
     let stage = Stage::on(server.database());

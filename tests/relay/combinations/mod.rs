@@ -43,11 +43,13 @@ fn the_guarantees_hold_on_sqlite() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_guarantees_hold_on_postgres() {
     run(Stage::postgres, [3, 4]);
 }
 
 #[test]
+#[ignore = "needs MariaDB"]
 fn the_guarantees_hold_on_mysql() {
     run(Stage::mysql, [5, 6]);
 }

@@ -53,6 +53,7 @@ fn a_410_disables_an_endpoint_once_and_what_it_missed_can_be_resent() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn failures_disable_an_endpoint_unless_a_success_interrupts_them() {
     let shop = Shop::open(Stage::postgres(), "endpoints.disable_after = \"1h\"");
     shop.receiver
@@ -106,6 +107,7 @@ fn an_ordered_endpoint_resumes_when_it_is_enabled_and_after_a_dead_letter() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_410_from_a_url_that_was_just_replaced_disables_nothing() {
     let shop = Shop::open(Stage::postgres(), "");
     let acme = shop.add("acme", "/old", "*");
@@ -131,6 +133,7 @@ fn a_410_from_a_url_that_was_just_replaced_disables_nothing() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn failing_endpoints_hold_half_of_the_slots_and_each_endpoint_has_one_limit() {
     let shop = Shop::open(Stage::postgres(), "limits = { concurrency = 8, per_key = 2, deadline = \"5m\" }");
     // Each failing endpoint first responds with a slow error, and then hangs.

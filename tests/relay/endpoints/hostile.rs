@@ -26,6 +26,7 @@ fn a_forged_copy_reaches_no_other_tenant() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_message_without_a_tenant_or_without_endpoints_says_so_and_other_subscribers_get_it() {
     let shop = Shop::open(Stage::postgres(), "");
     let lake = shop.receiver.url("/lake");
@@ -54,6 +55,7 @@ fn a_message_without_a_tenant_or_without_endpoints_says_so_and_other_subscribers
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_customers_url_and_headers_are_literal_text_and_its_secrets_are_redacted() {
     let shop = Shop::open(Stage::postgres(), "");
     std::fs::write(shop.stage.path().join("key"), "the operator's own key").unwrap();
@@ -90,6 +92,7 @@ fn a_customers_url_and_headers_are_literal_text_and_its_secrets_are_redacted() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn private_invalid_and_redirecting_urls_fail_only_their_own_endpoints() {
     let shop = Shop::open(Stage::postgres(), "");
     let port = shop.receiver.address().port();
@@ -131,6 +134,7 @@ fn private_invalid_and_redirecting_urls_fail_only_their_own_endpoints() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn messages_wait_while_the_endpoints_cannot_be_read() {
     let shop = Shop::open(Stage::postgres(), "");
     shop.add("acme", "/acme", "*");

@@ -59,6 +59,7 @@ fn no_command_of_one_environment_changes_anothers_outbox() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn adopt_refuses_a_database_that_its_file_does_not_name_or_that_a_relay_delivers_from() {
     let production = Stage::postgres();
     write(&production, "orders.toml", &built_in("print", ""));
@@ -100,6 +101,7 @@ fn an_idle_relay_that_refuses_says_so_and_changes_nothing_until_the_outbox_is_ad
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_tenant_without_a_stamp_follows_its_siblings() {
     let stage = Stage::postgres();
     let entry = "table = '{name}.outbox'\ndiscover.query = 'select name from tenants'";

@@ -51,6 +51,7 @@ fn an_event_reaches_no_customer_endpoint() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn an_event_that_the_database_rejects_does_not_keep_its_message_alive() {
     let (stage, receiver) = (Stage::postgres(), Receiver::start());
     use_defaults(&stage, "");
@@ -65,6 +66,7 @@ fn an_event_that_the_database_rejects_does_not_keep_its_message_alive() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_plugin_with_a_dead_letter_topic_needs_the_insert_privilege_to_load() {
     let (mut stage, receiver) = (Stage::postgres(), Receiver::start());
     let role = format!("relay_{}", uuid::Uuid::new_v4().simple());

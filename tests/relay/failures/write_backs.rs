@@ -38,6 +38,7 @@ impl Application {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_locked_row_stops_no_other_topic_and_repeats_no_call_on_postgres() {
     let trigger = "create function paid() returns trigger language plpgsql as
         'begin update orders set payments = payments + 1; return null; end';
@@ -46,6 +47,7 @@ fn a_locked_row_stops_no_other_topic_and_repeats_no_call_on_postgres() {
 }
 
 #[test]
+#[ignore = "needs MariaDB"]
 fn a_locked_row_stops_no_other_topic_and_repeats_no_call_on_mysql() {
     let trigger = "create trigger paid after insert on outbox for each row
         if new.topic = 'paid' then update orders set payments = payments + 1; end if";

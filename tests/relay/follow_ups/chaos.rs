@@ -31,6 +31,7 @@ fn killed_relays_make_each_copy_and_each_follow_up_once() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_postgres_that_crashes_keeps_each_copy_and_each_follow_up_once() {
     let server = TestPostgres::start();
     run_chaos(&Stage::on(server.database()), |_, sums| {

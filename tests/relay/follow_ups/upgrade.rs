@@ -32,6 +32,7 @@ fn role(stage: &Stage, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_role_on_postgres_is_told_the_grant_and_loses_nothing_if_it_is_revoked() {
     let stage = Stage::postgres();
     let url = role(&stage, "publisher");
@@ -56,6 +57,7 @@ fn a_role_on_postgres_is_told_the_grant_and_loses_nothing_if_it_is_revoked() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn doctor_names_the_grant_that_a_dead_letter_topic_needs() {
     let stage = Stage::postgres();
     let url = role(&stage, "reporter");
@@ -68,6 +70,7 @@ fn doctor_names_the_grant_that_a_dead_letter_topic_needs() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_follow_up_that_postgres_refuses_hurts_its_own_message_alone() {
     let stage = Stage::postgres();
     execute(&stage, "alter table outbox add constraint lucky check (payload::text <> '13')");
@@ -83,6 +86,7 @@ fn a_follow_up_that_postgres_refuses_hurts_its_own_message_alone() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_role_that_may_not_migrate_postgres_delivers_on_version_4_and_checkpoints_wait() {
     let stage = Stage::postgres();
     execute(&stage, BACK_TO_VERSION_4);
@@ -99,6 +103,7 @@ fn a_role_that_may_not_migrate_postgres_delivers_on_version_4_and_checkpoints_wa
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn messages_of_version_4_stay_whole_in_every_state_on_sqlite_and_postgres() {
     for stage in [Stage::sqlite(), Stage::postgres()] {
         execute(&stage, BACK_TO_VERSION_4);
@@ -117,6 +122,7 @@ fn messages_of_version_4_stay_whole_in_every_state_on_sqlite_and_postgres() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_role_on_postgres_works_on_version_4_and_its_changes_are_kept_after_the_migration() {
     let stage = Stage::postgres();
     execute(&stage, BACK_TO_VERSION_4);

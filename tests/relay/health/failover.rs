@@ -134,26 +134,31 @@ fn fail_over_mariadb(old: OldPrimary, scenario: fn(Pair)) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn postgres_standby_takes_over_from_a_killed_primary() {
     fail_over_postgres(OldPrimary::Killed, fail_over);
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn postgres_standby_takes_over_from_a_demoted_primary() {
     fail_over_postgres(OldPrimary::Demoted, fail_over);
 }
 
 #[test]
+#[ignore = "needs MariaDB"]
 fn mariadb_replica_takes_over_from_a_killed_primary() {
     fail_over_mariadb(OldPrimary::Killed, fail_over);
 }
 
 #[test]
+#[ignore = "needs MariaDB"]
 fn mariadb_replica_takes_over_from_a_demoted_primary() {
     fail_over_mariadb(OldPrimary::Demoted, fail_over);
 }
 
 #[test]
+#[ignore = "needs MariaDB"]
 fn mysql_password_in_a_url_file_is_rotated_without_a_restart() {
     let (server, stage, receiver) = (TestMySql::shared(), Stage::mysql(), Receiver::start());
     stage.install_webhook(&receiver.url("/"));
@@ -184,6 +189,7 @@ fn mysql_password_in_a_url_file_is_rotated_without_a_restart() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn postgres_relay_is_not_ready_while_its_claims_are_rejected() {
     let server = TestPostgres::start();
     let stage = Stage::on(server.url());
@@ -204,6 +210,7 @@ fn postgres_relay_is_not_ready_while_its_claims_are_rejected() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_plugin_cannot_reach_the_address_that_postgres_has_moved_to() {
     let stage = Stage::postgres();
     let [old, new] = [(); 2].map(|()| Proxy::before_postgres(TestPostgres::shared().socket_folder()));

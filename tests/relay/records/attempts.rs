@@ -42,6 +42,7 @@ fn no_response_keeps_a_result_from_being_written(stage: Stage) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_summary_is_small_and_a_failure_keeps_its_validation_error() {
     let stage = Stage::postgres();
     let target = Receiver::start();
@@ -67,6 +68,7 @@ fn a_summary_is_small_and_a_failure_keeps_its_validation_error() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_table_that_rejects_the_bodies_still_gets_the_result_and_the_destination() {
     let stage = Stage::postgres();
     execute(&stage.database, "alter table outbox add check (length(history::text) < 1000)");

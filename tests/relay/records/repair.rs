@@ -39,6 +39,7 @@ fn a_repaired_message_keeps_its_id_and_its_place(stage: Stage) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_payload_of_an_adopted_table_can_be_found_and_repaired() {
     let stage = Stage::postgres();
     let id = stage.publish("orders", "{}");

@@ -58,11 +58,13 @@ async fn a_relay_leaves_a_server_that_still_works(old: TestStore, new: TestStore
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn mysql_connections_are_replaced_at_their_maximum_age() {
     a_relay_leaves_a_server_that_still_works(TestStore::mysql().await, TestStore::mysql().await).await;
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_connections_and_the_listener_are_replaced_at_their_maximum_age() {
     let new = TestStore::postgres().await.reconnect(|options| options.notify = Notify::PollOnly).await;
     let old = TestStore::postgres().await.reconnect(|options| options.notify = Notify::Listen).await;
@@ -79,6 +81,7 @@ async fn postgres_connections_and_the_listener_are_replaced_at_their_maximum_age
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_connections_stay_in_use_while_no_new_one_can_be_opened() {
     let store = TestStore::postgres().await;
     let proxy = Proxy::before_postgres(TestPostgres::shared().socket_folder());
@@ -97,6 +100,7 @@ async fn postgres_connections_stay_in_use_while_no_new_one_can_be_opened() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_hosts_of_a_list_that_are_silent_down_or_read_only_are_passed_over() {
     let (read_only, primary) =
         (TestPostgres::start_with(&["default_transaction_read_only=on"]), TestPostgres::shared());
@@ -122,6 +126,7 @@ async fn postgres_hosts_of_a_list_that_are_silent_down_or_read_only_are_passed_o
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_connections_are_not_replaced_by_read_only_ones() {
     let store = TestStore::postgres().await;
     let proxy = Proxy::before_postgres(TestPostgres::shared().socket_folder());
@@ -141,6 +146,7 @@ async fn postgres_connections_are_not_replaced_by_read_only_ones() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_standby_serves_reads_while_the_primary_is_silent() {
     let store = TestStore::postgres().await;
     let [silent, standby] = [(); 2].map(|()| Proxy::before_postgres(TestPostgres::shared().socket_folder()));
@@ -153,6 +159,7 @@ async fn postgres_standby_serves_reads_while_the_primary_is_silent() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_parameters_without_an_effect_are_reported() {
     let url = format!("{}&schema=app&connection_limit=5&channel_binding=require", TestPostgres::shared().database());
     let options = StoreOptions { url: url.replace("postgres:", "postgresql+psycopg:"), ..StoreOptions::default() };
@@ -191,6 +198,7 @@ fn over_tcp(server: &TestPostgres, parameters: &str) -> StoreOptions {
 
 /// `openssl x509 -req -signkey` makes such a certificate before OpenSSL 3.2. This one protects nothing.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_with_a_version_1_certificate_works_unless_tls_is_required() {
     let (server, _folder) = server_with_certificate("store/connecting/version-1");
 
@@ -201,6 +209,7 @@ async fn postgres_with_a_version_1_certificate_works_unless_tls_is_required() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_certificate_files_are_read_again_for_each_connection() {
     let (server, folder) = server_with_certificate("sandbox/tls/good");
     migrate(&over_tcp(&server, "")).await.unwrap();
@@ -220,6 +229,7 @@ async fn postgres_certificate_files_are_read_again_for_each_connection() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_counts_no_abandoned_session() {
     let store = TestStore::postgres().await;
     let mut observer = store.postgres_connection().await;
@@ -241,6 +251,7 @@ async fn postgres_counts_no_abandoned_session() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn mysql_counts_no_aborted_client() {
     let server = TestMySql::start();
     let store = TestStore::mysql_on(&server).await;

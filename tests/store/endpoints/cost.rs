@@ -13,6 +13,7 @@ macro_rules! statement {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_reads_only_the_rows_that_it_returns() {
     let store = TestStore::postgres().await;
     let (tenants, targets) = (statement!("postgres", "of_tenants"), statement!("postgres", "targets"));
@@ -59,6 +60,7 @@ async fn sqlite_searches_an_index_and_sorts_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn mysql_reads_only_the_rows_that_it_returns() {
     let store = TestStore::mysql().await;
     let digits = "(select 0 as n union select 1 union select 2 union select 3 union select 4 union select 5 union select 6 union select 7 union select 8 union select 9)";

@@ -92,6 +92,7 @@ async fn the_documented_grants_let_a_manager_and_a_relay_work(store: TestStore) 
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn default_privileges_do_not_reach_the_secrets_and_the_view_needs_the_outbox() {
     let store = TestStore::postgres().await;
     let reader = Role::new(&store, "reader").await;

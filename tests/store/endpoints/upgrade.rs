@@ -68,6 +68,7 @@ async fn somebody_elses_table_of_endpoints_is_refused(store: TestStore) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn producers_continue_during_the_upgrade_and_an_interrupted_index_build_is_repeated() {
     let store = TestStore::postgres().await;
     store.execute("drop table outbox_endpoints; drop index outbox_by_endpoint").await.unwrap();
@@ -95,6 +96,7 @@ async fn producers_continue_during_the_upgrade_and_an_interrupted_index_build_is
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn outdated_routines_are_replaced_and_newer_ones_are_not() {
     let store = TestStore::postgres().await;
     for (revision, count) in [(99, 0), (0, 1)] {

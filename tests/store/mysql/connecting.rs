@@ -10,6 +10,7 @@ use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, dead, draft, settlemen
 use crate::keys::BLOCK;
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn the_rights_of_the_docs_are_enough_and_a_missing_one_is_named() {
     let store = TestStore::mysql().await;
     let (owner, relay) = (user_of_the_docs(&store, "owner").await, user_of_the_docs(&store, "relay").await);
@@ -37,6 +38,7 @@ async fn the_rights_of_the_docs_are_enough_and_a_missing_one_is_named() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_wrong_password_or_url_is_final_and_shows_no_password() {
     let url = TestMySql::shared().database().replace("root@", "root:hunter2@");
 
@@ -51,6 +53,7 @@ async fn a_wrong_password_or_url_is_final_and_shows_no_password() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn tls_verifies_the_authority_and_the_name_if_asked_to() {
     // The server's user must be able to read the files.
     let folder = tempfile::Builder::new().permissions(PermissionsExt::from_mode(0o755)).tempdir().unwrap();
@@ -79,6 +82,7 @@ async fn tls_verifies_the_authority_and_the_name_if_asked_to() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn the_servers_defaults_decide_nothing() {
     let server = TestMySql::start_with(&[
         "default-time-zone=+05:45",
@@ -101,6 +105,7 @@ async fn the_servers_defaults_decide_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn doctor_names_weak_settings_a_missing_index_and_an_old_snapshot() {
     let server = TestMySql::start_with(&[
         "log-bin",

@@ -33,6 +33,7 @@ async fn publish_beside(store: &TestStore, dedup_key: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_message_deleted_after_the_snapshot_frees_its_key_and_other_publishers_continue() {
     let store = TestStore::mysql().await;
     let mut producer = store.mysql_connection().await;
@@ -56,6 +57,7 @@ async fn a_message_deleted_after_the_snapshot_frees_its_key_and_other_publishers
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn an_open_duplicate_blocks_no_publisher_and_delays_at_most_its_own_message() {
     let store = TestStore::mysql().await;
     let mut producer = store.mysql_connection().await;
@@ -83,6 +85,7 @@ async fn an_open_duplicate_blocks_no_publisher_and_delays_at_most_its_own_messag
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn duplicates_do_not_postpone_an_overdue_message() {
     let store = TestStore::mysql().await;
     let mut producer = store.mysql_connection().await;

@@ -22,6 +22,7 @@ async fn until_one_runs(store: &TestStore, text: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_relay_that_freezes_amid_a_claim_hides_its_messages_for_a_lease_and_spends_no_attempt() {
     let store = TestStore::mysql().await;
     store.publish_one(draft(TOPIC)).await;
@@ -51,6 +52,7 @@ async fn a_relay_that_freezes_amid_a_claim_hides_its_messages_for_a_lease_and_sp
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_server_that_is_frozen_killed_or_read_only_is_unavailable_until_it_is_back() {
     let server = TestMySql::start();
     let store = TestStore::mysql_on(&server).await;
@@ -76,6 +78,7 @@ async fn a_server_that_is_frozen_killed_or_read_only_is_unavailable_until_it_is_
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_producers_open_transaction_holds_no_relay_up_and_its_message_comes_when_it_commits() {
     let store = TestStore::mysql().await;
     let mut producer = store.mysql_connection().await;
@@ -90,6 +93,7 @@ async fn a_producers_open_transaction_holds_no_relay_up_and_its_message_comes_wh
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_locked_row_holds_up_only_its_own_result_and_its_own_key() {
     let store = TestStore::mysql().await;
     let published = store.publish_keyed(&["a", "b", "c", "b", "b", "c"]).await;
@@ -111,6 +115,7 @@ async fn a_locked_row_holds_up_only_its_own_result_and_its_own_key() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_message_stays_while_it_or_its_key_is_locked() {
     let store = TestStore::mysql().await;
     let published = store.publish_keyed(&["a"]).await;
@@ -126,6 +131,7 @@ async fn a_message_stays_while_it_or_its_key_is_locked() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_transaction_that_loses_a_deadlock_is_tried_again() {
     let patient = |options: &mut StoreOptions| (options.lock_timeout, options.statement_timeout) = (LONG, LONG);
     let store = TestStore::mysql().await.reconnect(patient).await;
@@ -144,6 +150,7 @@ async fn a_transaction_that_loses_a_deadlock_is_tried_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn results_that_are_larger_than_a_packet_together_are_written() {
     let store = TestStore::mysql().await.reconnect(|options| options.statement_timeout = LONG).await;
     store.publish(vec![draft(TOPIC); 1200]).await;

@@ -32,6 +32,7 @@ async fn within<T>(store: &TestStore, rows_max: u64, what: &str, operation: impl
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn no_operation_of_a_relay_grows_with_the_table_whatever_its_statistics_say() {
     let server = TestMySql::start_with(&["innodb-stats-auto-recalc=0", "innodb-flush-log-at-trx-commit=0"]);
     let store = TestStore::mysql_on(&server).await;

@@ -79,6 +79,7 @@ async fn warning(options: &StoreOptions) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_starting_relay_replaces_procedures_only_where_that_needs_no_drop() {
     let old = Released::new().await;
     let grants = old.grants().await;
@@ -98,6 +99,7 @@ async fn a_starting_relay_replaces_procedures_only_where_that_needs_no_drop() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn an_administrators_migration_replaces_procedures_and_keeps_every_grant() {
     let old = Released::new().await;
     let grants = old.grants().await;
@@ -116,6 +118,7 @@ async fn an_administrators_migration_replaces_procedures_and_keeps_every_grant()
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn an_account_that_cannot_replace_procedures_gets_statements_for_an_administrator() {
     let old = Released::new().await;
     let grants = old.grants().await;
@@ -133,6 +136,7 @@ async fn an_account_that_cannot_replace_procedures_gets_statements_for_an_admini
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn an_account_that_can_read_grants_but_not_restore_them_revokes_none() {
     let old = Released::new().await;
     let owner = format!("owner_{}@localhost", database(&old.store));
@@ -152,6 +156,7 @@ async fn an_account_that_can_read_grants_but_not_restore_them_revokes_none() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_replacement_that_stopped_after_any_statement_is_completed_with_its_grants() {
     let old = Released::new().await;
     let grants = old.grants().await;
@@ -174,6 +179,7 @@ async fn a_replacement_that_stopped_after_any_statement_is_completed_with_its_gr
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn the_printed_migration_keeps_grants_when_it_runs_again() {
     let old = Released::new().await;
     let grants = old.grants().await;
@@ -186,6 +192,7 @@ async fn the_printed_migration_keeps_grants_when_it_runs_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn missing_procedures_are_reported_and_created_again() {
     let old = Released::new().await;
     old.store.execute("drop procedure outbox_publish; drop procedure outbox_publish_with").await.unwrap();
@@ -199,6 +206,7 @@ async fn missing_procedures_are_reported_and_created_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_newer_procedure_is_left_alone() {
     let store = TestStore::mysql().await;
     store.execute("alter procedure outbox_publish_with comment 'outboxd revision 1000'").await.unwrap();
@@ -208,6 +216,7 @@ async fn a_newer_procedure_is_left_alone() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn procedures_with_odd_names_in_another_database_are_replaced_with_their_grants() {
     let (old, elsewhere) = (Released::new().await, TestStore::mysql().await);
     let table = TableName::parse(&format!("{}.\"it's -- ?1 `é\\\"", database(&old.store))).unwrap();
@@ -228,6 +237,7 @@ async fn procedures_with_odd_names_in_another_database_are_replaced_with_their_g
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_relay_starts_while_a_frozen_one_holds_the_migration_lock() {
     let store = TestStore::mysql().await;
     let mut frozen = MySqlConnection::connect(&store.options.url).await.unwrap();

@@ -5,6 +5,7 @@ use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, draft, ids, lane};
 use crate::keys::BLOCK;
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn the_procedure_publishes_only_within_a_transaction() {
     let store = TestStore::mysql().await;
     let call = format!("call outbox_publish('{TOPIC}', '1')");
@@ -22,6 +23,7 @@ async fn the_procedure_publishes_only_within_a_transaction() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn the_procedure_takes_every_option_in_any_time_zone_and_keeps_the_payloads_bytes() {
     let store = TestStore::mysql().await;
     let payload = r#"{"b": 12345678901234567890.10,  "a":"😀", "a":1}"#;
@@ -42,6 +44,7 @@ async fn the_procedure_takes_every_option_in_any_time_zone_and_keeps_the_payload
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn the_procedure_finds_a_dedup_key_that_is_newer_than_its_snapshot() {
     let store = TestStore::mysql().await;
     let mut late = store.mysql_connection().await;
@@ -55,6 +58,7 @@ async fn the_procedure_finds_a_dedup_key_that_is_newer_than_its_snapshot() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_session_without_strict_mode_cuts_no_value() {
     let store = TestStore::mysql().await;
     store.execute("set sql_mode = ''; begin").await.unwrap();
@@ -72,6 +76,7 @@ async fn a_session_without_strict_mode_cuts_no_value() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn topics_and_keys_are_compared_by_their_bytes() {
     let store = TestStore::mysql().await;
     let long = ["a", "b"].map(|end| "x".repeat(999) + end);
@@ -88,6 +93,7 @@ async fn topics_and_keys_are_compared_by_their_bytes() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn the_id_of_each_insert_holds_its_own_time() {
     let store = TestStore::mysql().await;
     for seconds in [1_000_000_000, 1_100_000_000] {
@@ -103,6 +109,7 @@ async fn the_id_of_each_insert_holds_its_own_time() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn the_procedure_keeps_the_callers_last_insert_id() {
     let store = TestStore::mysql().await;
     let with_key = format!("call outbox_publish_with('{TOPIC}', '1', null, null, 'd', null, null)");

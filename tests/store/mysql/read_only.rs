@@ -16,6 +16,7 @@ fn is_refused<T: Debug>(result: Result<T, StoreError>) {
 
 /// The tests' account is `root`, which `read_only` does not stop.
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn an_administrator_writes_nothing_once_the_server_is_read_only() {
     let server = TestMySql::start();
     let store = TestStore::mysql_on(&server).await;
@@ -63,6 +64,7 @@ async fn an_administrator_writes_nothing_once_the_server_is_read_only() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn an_idle_relay_gives_up_all_its_connections_to_a_read_only_server() {
     let mut server = TestMySql::start();
     let store = TestStore::mysql_on(&server).await;

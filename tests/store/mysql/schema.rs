@@ -16,6 +16,7 @@ async fn is_whole(store: &TestStore) {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn a_migration_that_broke_off_after_any_statement_can_be_run_again() {
     let mut store = TestStore::mysql().await;
     let printed = |store: &TestStore| print_migrations(&store.options, Printed::Statements).unwrap();
@@ -34,6 +35,7 @@ async fn a_migration_that_broke_off_after_any_statement_can_be_run_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn the_printed_migration_runs_in_the_command_line_client() {
     let store = of_table(TestStore::mysql().await, "by_hand").await;
 
@@ -43,6 +45,7 @@ async fn the_printed_migration_runs_in_the_command_line_client() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn somebody_elses_table_is_refused_and_nothing_is_made() {
     let store = TestStore::mysql().await;
     store.execute("create table events (id int primary key, topic text, payload text)").await.unwrap();
@@ -55,6 +58,7 @@ async fn somebody_elses_table_is_refused_and_nothing_is_made() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn the_table_may_lie_in_another_database_than_the_urls() {
     let other = TestStore::mysql().await;
     let store = of_table(TestStore::mysql().await, &format!("{}.second", database(&other))).await;

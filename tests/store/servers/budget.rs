@@ -126,6 +126,7 @@ async fn one_locked_outbox_leaves_connections_for_claims(database: fn() -> Strin
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_connection_has_the_settings_of_its_current_purpose() {
     let tenant = tenants(&servers(4), &postgres(), 1).await.remove(0);
     let record = "create table seen (number serial, is_durable boolean, pid integer);
@@ -146,6 +147,7 @@ async fn a_connection_has_the_settings_of_its_current_purpose() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_outboxes_of_a_dropped_database_do_not_each_try_to_connect() {
     let proxy = Proxy::before(TestPostgres::shared().socket());
     let (servers, url) = (servers(20), proxy.postgres_url("dropped"));

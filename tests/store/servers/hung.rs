@@ -84,6 +84,7 @@ async fn databases_that_start_to_hang_leave_the_connections_to_others_and_can_re
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_outbox_opens_behind_databases_that_hang_after_the_login() {
     let (pooler, url, paused) =
         (Pausing::before(TestPostgres::shared().socket(), Hang::AfterLogin), postgres(), postgres());
@@ -96,6 +97,7 @@ async fn an_outbox_opens_behind_databases_that_hang_after_the_login() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn databases_that_are_only_slow_all_respond() {
     let (proxy, url, servers) = (Proxy::before(TestPostgres::shared().socket()), postgres(), servers(20));
     proxy.behave(Fashion::Delay(2 * POLL));
@@ -110,6 +112,7 @@ async fn databases_that_are_only_slow_all_respond() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_outbox_opens_behind_locked_tables() {
     for pooler in [Pooler::None, Pooler::Transaction] {
         let (servers, url) = (servers(20), postgres());

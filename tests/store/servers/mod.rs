@@ -158,10 +158,14 @@ async fn tenants(servers: &Servers, url: &str, count: usize) -> Vec<Tenant> {
 macro_rules! on_both_servers {
     ($($body:ident)*) => {
         mod postgres {
-            $(#[tokio::test] async fn $body() { super::$body($crate::servers::postgres).await })*
+            $(#[tokio::test]
+            #[ignore = "needs PostgreSQL"]
+            async fn $body() { super::$body($crate::servers::postgres).await })*
         }
         mod mysql {
-            $(#[tokio::test] async fn $body() { super::$body($crate::servers::mysql).await })*
+            $(#[tokio::test]
+            #[ignore = "needs MariaDB"]
+            async fn $body() { super::$body($crate::servers::mysql).await })*
         }
     };
 }

@@ -34,6 +34,7 @@ async fn assert_one_name_per_table(first: StoreOptions, same: StoreOptions, othe
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_tells_that_two_urls_lead_to_one_table() {
     let (url, proxy) = (postgres(), Proxy::before(TestPostgres::shared().socket()));
     let same = options(&proxy.postgres_url(url.split(['/', '?']).nth(3).unwrap()), "public.outbox");
@@ -42,6 +43,7 @@ async fn postgres_tells_that_two_urls_lead_to_one_table() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_second_name_stays_rejected_after_the_server_restarts() {
     let (server, servers) = (TestPostgres::start(), servers(20));
     let options = options(&server.url(), "outbox");
@@ -58,6 +60,7 @@ async fn a_second_name_stays_rejected_after_the_server_restarts() {
 }
 
 #[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn mysql_tells_that_two_urls_lead_to_one_table() {
     let (url, other) = (mysql(), mysql());
     let same = options(&other, &format!("{}.outbox", url.split(['/', '?']).nth(3).unwrap()));
@@ -76,6 +79,7 @@ async fn a_link_to_an_sqlite_file_is_the_same_table() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_foreign_table_leaves_the_shared_connection_usable() {
     let (servers, url) = (servers(4), postgres());
     let tenant = Tenant::open(&servers, options(&url, "outbox")).await;
@@ -91,6 +95,7 @@ async fn a_foreign_table_leaves_the_shared_connection_usable() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
 async fn outboxes_deliver_behind_a_pooler_only_if_it_is_declared() {
     let pooler = tokio::task::spawn_blocking(TestPgBouncer::shared).await.unwrap();
     let (servers, direct) = (servers(20), postgres());

@@ -85,6 +85,7 @@ async fn a_dropped_or_locked_outbox_is_woken_and_the_others_are_still_polled(dat
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_due_message_behind_many_delayed_ones_is_found() {
     let tenant = Tenant::open(&servers(20), unnotified(&postgres(), 0)).await;
     let delayed =
@@ -99,6 +100,7 @@ async fn a_due_message_behind_many_delayed_ones_is_found() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn one_listener_wakes_each_outbox_without_a_poll() {
     let (servers, url) = (Servers::new(ServerOptions { connections_max: 20, poll_interval: FOREVER }), postgres());
     let all = tenants(&servers, &url, 3).await;
@@ -124,6 +126,7 @@ async fn one_listener_wakes_each_outbox_without_a_poll() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_lost_connection_wakes_nobody_and_a_lost_database_everybody() {
     let (server, url) = (TestPostgres::shared(), postgres());
     let (proxy, name) = (Proxy::before(server.socket()), url.split(['/', '?']).nth(3).unwrap());
@@ -141,6 +144,7 @@ async fn a_lost_connection_wakes_nobody_and_a_lost_database_everybody() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn more_files_than_connections_are_each_woken_by_a_write() {
     outboxd_test_support::tools::linux_only();
     let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();

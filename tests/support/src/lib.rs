@@ -65,7 +65,8 @@ pub fn wait_for(at_most: Duration, mut condition: impl FnMut() -> bool) -> bool 
 
 /// Ends a test that can't run on this machine. `needs` says what is missing and how to get it.
 ///
-/// The test fails, since it has checked nothing. `tests/core` and `tests/all` list it as skipped instead, except in CI.
+/// The test fails, since it has checked nothing, and the scripts list what it needs. A test that can get here must be
+/// marked `#[ignore = "needs …"]`, or be in a suite that a plain `cargo test` leaves out.
 pub fn skip(needs: &str) -> ! {
     panic!("SKIPPED, needs {needs}")
 }

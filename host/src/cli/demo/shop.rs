@@ -115,6 +115,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
     async fn on_postgres_only_committed_orders_have_a_message_and_the_schema_is_removed() {
         let folder = tempfile::tempdir().unwrap();
         let url = tokio::task::spawn_blocking(|| TestPostgres::shared().database()).await.unwrap();

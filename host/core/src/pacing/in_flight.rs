@@ -80,10 +80,11 @@ impl InFlight {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::failure::moment;
 
     /// Starts five requests together for each of `refused`, which is the position of the one that is refused.
     fn cap_after(refused: &[usize]) -> Option<usize> {
-        let (mut in_flight, now) = (InFlight::default(), Instant::now());
+        let (mut in_flight, now) = (InFlight::default(), moment());
         for refused in refused {
             let mut numbers: Vec<u64> = (0..5).map(|_| in_flight.start()).collect();
             in_flight.end(numbers.remove(*refused), Reply::Busy, now);

@@ -17,6 +17,8 @@ pub struct Database {
     pub latency_ms: AtomicU64,
     pub claims_hang: AtomicBool,
     pub settles_hang: AtomicBool,
+    /// Makes only the settles hang that publish messages.
+    pub publishing_hangs: AtomicBool,
     /// Loses the response of the next settle that claims a message.
     pub loses_successors: AtomicBool,
     pub statements: AtomicU64,
@@ -68,7 +70,10 @@ impl DeliveryStore for Database {
         notes: &Notes,
         successors: Option<&Successors>,
     ) -> Result<Settled, StoreError> {
-        self.statement(Some(&self.settles_hang)).await;
+        let publishes = settlements.iter().any(|settlement| !settlement.published().is_empty());
+        let hangs =
+            if publishes && self.publishing_hangs.load(Relaxed) { &self.publishing_hangs } else { &self.settles_hang };
+        self.statement(Some(hangs)).await;
         let settled = self.store.settle(settlements, notes, successors).await?;
         match !settled.successors.is_empty() && self.loses_successors.swap(false, Relaxed) {
             true => Err(StoreError::Unavailable("the connection was lost".into())),

@@ -95,7 +95,11 @@ impl Handler for Calls {
         .await;
         *self.log().running.entry(plugin).or_default() -= 1;
         let large = || Draft { topic: "unrouted".into(), payload: "1".repeat(1 << 20), ..Draft::default() };
-        let follow_ups = Vec::from_iter((topic == "fast.publishes").then(|| FollowUp::New(large())));
+        let follow_ups = match topic {
+            "fast.publishes" => vec![FollowUp::New(large())],
+            "routing" => vec![FollowUp::Copy { topic: "unrouted".into() }],
+            _ => Vec::new(),
+        };
         Handled { follow_ups, ..Handled::new(Outcome::Success) }
     }
 }
@@ -212,6 +216,25 @@ async fn settles_that_hang_keep_no_workers() {
         fleet.databases[1].settles_hang.store(false, Relaxed);
         fleet.wait_for_calls(10 + backlog).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn deliveries_do_not_wait_behind_routing_of_which_little_is_claimed() {
+    let (fleet, backlog) = (Fleet::running(1), 1000);
+    let database = &fleet.databases[0];
+    database.publishing_hangs.store(true, Relaxed);
+    database.publish("routing", backlog);
+    sleep(SECOND).await;
+
+    let waited = fleet.latency_max(0, "fast", 100 * MS).await;
+
+    assert!(waited <= 15 * MS, "{waited:?}");
+    let stats = outboxd_store::OutboxAdmin::stats(&database.store).await.unwrap();
+    let topic = |name: &str| stats.iter().find(|topic| topic.topic == name);
+    assert!(topic("routing").unwrap().pending > 0, "the whole backlog was claimed");
+    assert!(topic("fast").is_none_or(|topic| topic.processing == 0), "their results were not written");
+    database.publishing_hangs.store(false, Relaxed);
+    fleet.wait_for_calls(10 + backlog).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -17,6 +17,7 @@ on_every_store! {
     a_successor_is_claimed_only_if_a_claim_could_take_it
     a_lost_lease_claims_no_successor
     successors_are_released_after_a_lost_response
+    a_successor_that_was_cancelled_before_its_release_is_not_claimed
     a_key_that_failed_has_no_successor
 }
 
@@ -124,6 +125,18 @@ async fn successors_are_released_after_a_lost_response(store: TestStore) {
     assert_eq!(ids(&again), [published[2]]);
     assert_eq!((again[0].attempt, again[0].lapses), (Attempt(1), 0));
     assert_eq!(store.settle_one(&known[0], Transition::Delivered).await, LeaseStatus::Held);
+}
+
+async fn a_successor_that_was_cancelled_before_its_release_is_not_claimed(store: TestStore) {
+    let published = store.publish_keyed(&["a"; 2]).await;
+    let first = store.claim_by_key(9, BLOCK).await;
+    let lost = successors_of(&first);
+    store.try_deliver(&first, &lost).await.unwrap();
+    store.cancel_id(published[1]).await.unwrap();
+
+    assert_eq!(adapt(store.outbox.clone()).release_successors(&lost).await.unwrap(), 1);
+
+    assert_eq!(store.claim_by_key(9, BLOCK).await, []);
 }
 
 async fn a_key_that_failed_has_no_successor(store: TestStore) {

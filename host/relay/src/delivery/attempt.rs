@@ -109,7 +109,7 @@ impl Attempts {
         let finished = attempted.end(&leased).map_or(Finished::NotCalled, Finished::Called);
         if !attempted.result.handled.follow_ups.is_empty() {
             let bytes = self.follow_ups.bytes(&attempted.result.handled.follow_ups, &leased.claim.message);
-            attempted.room = match self.follow_ups.try_take(bytes) {
+            attempted.room = match self.follow_ups.try_take(&route.plugin, bytes) {
                 None if !self.may_block_worker() => {
                     let attempts = self.clone();
                     self.spawn(async move {

@@ -151,9 +151,10 @@ impl Attempts {
             let has_rate = route.limits.rate.is_some() || route.limits.shared.is_some();
             leased.buffer_slot = match self.may_block_worker() && !has_rate {
                 true => Some(self.results.buffer_slot().await),
-                false => {
-                    self.results.try_buffer_slot().filter(|_| self.may_block_worker() || !self.follow_ups.is_full())
-                }
+                false => self
+                    .results
+                    .try_buffer_slot()
+                    .filter(|_| self.may_block_worker() || !self.follow_ups.is_full_for(&route.plugin)),
             };
             if leased.buffer_slot.is_none() {
                 self.enqueue_when_buffered(leased, route.plugin.clone());
@@ -167,7 +168,9 @@ impl Attempts {
     fn enqueue_when_buffered(self: &Arc<Self>, mut leased: Leased, plugin: Arc<str>) {
         let attempts = self.clone();
         self.spawn(async move {
-            drop(attempts.follow_ups.take(1).await);
+            if attempts.follow_ups.is_full_for(&plugin) {
+                drop(attempts.follow_ups.take(1).await);
+            }
             leased.buffer_slot = Some(attempts.results.buffer_slot().await);
             match attempts.current_route(&leased, &plugin) {
                 Ok(route) => attempts.enqueue(vec![Leased { route: Some(route), ..leased }]),

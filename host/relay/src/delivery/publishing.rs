@@ -1,5 +1,6 @@
 //! Limits the memory of unwritten follow-ups, and handles follow-ups that the database rejects.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use outboxd_base::redact;
@@ -7,6 +8,7 @@ use outboxd_core::failure::dead_letter_event;
 use outboxd_core::{
     Blame, Claim, Draft, FollowUp, Jitter, Message, Outcome, Reason, RetryPolicy, Settlement, Transition, decide,
 };
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The total size of unwritten follow-ups, which also bounds one transaction. Workers block beyond it. Bytes.
@@ -19,6 +21,8 @@ pub struct FollowUpBuffer {
     bytes: Arc<Semaphore>,
     /// The least that a result is charged, so that a backlog of routing leaves half of the result buffer to deliveries.
     result_bytes_min: usize,
+    /// The plugins whose follow-ups have had to wait for space.
+    blocked_plugins: Mutex<BTreeSet<Arc<str>>>,
 }
 
 impl FollowUpBuffer {
@@ -26,6 +30,7 @@ impl FollowUpBuffer {
         FollowUpBuffer {
             bytes: Arc::new(Semaphore::new(WAITING_BYTES_MAX)),
             result_bytes_min: WAITING_BYTES_MAX / result_buffer.div_ceil(2).max(1),
+            blocked_plugins: Mutex::default(),
         }
     }
 
@@ -43,13 +48,17 @@ impl FollowUpBuffer {
         self.bytes.clone().acquire_many_owned(bytes).await.expect("the room is never closed")
     }
 
-    pub fn try_take(&self, bytes: u32) -> Option<OwnedSemaphorePermit> {
-        self.bytes.clone().try_acquire_many_owned(bytes).ok()
+    pub fn try_take(&self, plugin: &Arc<str>, bytes: u32) -> Option<OwnedSemaphorePermit> {
+        let space = self.bytes.clone().try_acquire_many_owned(bytes).ok();
+        if space.is_none() {
+            self.blocked_plugins.lock().insert(plugin.clone());
+        }
+        space
     }
 
-    /// Returns whether no byte is free, which is also the case while a result waits for space.
-    pub fn is_full(&self) -> bool {
-        self.bytes.available_permits() == 0
+    /// Returns whether the plugin is known to publish, and no byte is free. That is also the case while a result waits for space.
+    pub fn is_full_for(&self, plugin: &str) -> bool {
+        self.bytes.available_permits() == 0 && self.blocked_plugins.lock().contains(plugin)
     }
 }
 

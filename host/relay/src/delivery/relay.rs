@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_base::outage::Outage;
-use outboxd_base::plugins::Plugins;
+use outboxd_base::plugins::{Plugins, Route};
 use outboxd_core::failure::{Outages, Pick};
 use outboxd_core::{Admission, Order};
 use outboxd_store::delivery::DeliveryStore;
@@ -261,7 +261,10 @@ impl Relay {
         let mut demands: Vec<Demand> = Vec::new();
         for DueTopic { topic, .. } in due {
             let route = self.plugins.route(topic).filter(|route| !matches!(route.admission, Admission::Parked { .. }));
-            let Some(route) = route else { continue };
+            // Without workers that block, nothing else would stop its claims while its follow-ups wait.
+            let is_blocked =
+                |route: &Route| !attempts.may_block_worker() && attempts.follow_ups.is_full_for(&route.plugin);
+            let Some(route) = route.filter(|route| !is_blocked(route)) else { continue };
             let topic = (topic.as_str().into(), route.order);
             match demands.iter_mut().find(|demand| demand.plugin == route.plugin) {
                 Some(demand) => demand.topics.push(topic),

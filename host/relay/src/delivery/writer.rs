@@ -69,14 +69,24 @@ impl Writer {
         if matches!(error, StoreError::Locked(_) | StoreError::Refused(_)) {
             return Some(batch);
         }
+        let lease_ends_at = Instant::now() + successors.lease;
         sleep(self.outage.note(&error)).await;
         batch.may_be_written = true;
         let unwritten = self.write(batch.without_expired(Instant::now())).await;
-        // The first try may have claimed messages, whose keys would wait until those leases expire.
-        if let Err(error) = self.store.release_successors(&successors).await {
-            self.outage.note(&error);
-        }
+        self.release_successors(&successors, lease_ends_at).await;
         unwritten
+    }
+
+    /// A try whose result is unknown may have claimed messages, whose keys would wait until those leases expire.
+    async fn release_successors(&mut self, successors: &Successors, lease_ends_at: Instant) {
+        while Instant::now() < lease_ends_at
+            && let Err(error) = self.store.release_successors(successors).await
+        {
+            sleep(self.outage.note(&error)).await;
+            if !matches!(error, StoreError::Unavailable(_)) {
+                return;
+            }
+        }
     }
 
     pub async fn try_once(&mut self, batch: &Batch) -> Result<(), StoreError> {

@@ -119,6 +119,7 @@ impl DeliveryStore for MemoryStore {
                 row.attempts = row.attempts.saturating_sub(1);
                 row.available_at = now;
                 row.lease_id = None;
+                row.reason = Some(Reason::Interrupted.as_str().into());
                 released += 1;
             }
         }

@@ -1,4 +1,4 @@
--- Undoes the claim of a settle whose response was lost.
+-- Undoes the claim of a settle whose response was lost. The reason makes the next claim check for a cancellation.
 --   ?1 topics
 --   ?2 the lease ID
 --   ?3 the lease in milliseconds
@@ -14,6 +14,7 @@ update (
     limit 1000000
 ) as leased
 straight_join {table} as m force index (primary) on m.id = leased.id
-set m.state = 'pending', m.attempts = greatest(m.attempts, 1) - 1, m.available_at = utc_timestamp(6), m.lease_id = null
+set m.state = 'pending', m.attempts = greatest(m.attempts, 1) - 1, m.available_at = utc_timestamp(6), m.lease_id = null,
+    m.reason = 'interrupted'
 where m.lease_id = ?2
     and m.state = 'processing'

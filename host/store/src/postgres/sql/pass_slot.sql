@@ -39,7 +39,7 @@ next as materialized (
             and (select c.paused_at from {control} as c where c.topic = o.topic collate "default" and c.key = '') is null
             and {not_cancelled}
         ) is true as is_claimed
-    from {table} as o
+    from only {table} as o
     where o.id = any (array(select freed.next_id from freed where freed.next_id is not null))
         and o.state in ('pending', 'held')
     for update skip locked

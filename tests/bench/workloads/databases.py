@@ -66,7 +66,9 @@ class Postgres:
         self.folder = folder
         self.port = free_port()
         self.programs = max(glob.glob("/usr/lib/postgresql/*/bin"))
-        output([f"{self.programs}/initdb", "-D", "data", "-U", "postgres", "--auth=trust", "-E", "UTF8", "--locale=C"], folder, USER)
+        output(
+            [f"{self.programs}/initdb", "-D", "data", "-U", "postgres", "--auth=trust", "-E", "UTF8", "--locale=C"], folder, USER
+        )
         settings = [
             f"--port={self.port}",
             "--unix_socket_directories=",
@@ -111,7 +113,12 @@ class MariaDb:
         common = ["--no-defaults", f"--datadir={folder}/data", f"--tmpdir={folder}"]
         output(["mariadb-install-db", *common, "--auth-root-authentication-method=normal"], folder, USER)
         server = shutil.which("mariadbd") or "/usr/sbin/mariadbd"
-        settings = [f"--port={self.port}", "--bind-address=127.0.0.1", f"--socket={folder}/socket", "--innodb-buffer-pool-size=1G"]
+        settings = [
+            f"--port={self.port}",
+            "--bind-address=127.0.0.1",
+            f"--socket={folder}/socket",
+            "--innodb-buffer-pool-size=1G",
+        ]
         spawn(stack, [server, *common, *settings], folder, USER)
         self.client = ["mariadb", "--no-defaults", f"--socket={folder}/socket", "--user=root"]
         wait_for(lambda: succeeds([*self.client, "-e", "create database shop"]), 60)

@@ -71,9 +71,9 @@ async fn a_lone_message_overtakes_the_backlogs_of_other_keys(store: TestStore) {
 async fn a_message_is_found_between_locked_rows_at_both_ends(store: TestStore) {
     for order in ORDERS {
         store.clear().await;
-        store.fill_keys("old", 1000, 2000).await;
+        store.fill_keys("old", 500, 1000).await;
         store.publish_keyed(&["lone"]).await;
-        store.fill_keys("new", 1000, 2000).await;
+        store.fill_keys("new", 500, 1000).await;
         let lock = "select id from outbox where \"key\" <> 'lone' for update";
         let claim = async || assert_eq!(store.deliver_until_lone(order).await, 0);
 

@@ -87,8 +87,9 @@ pub(crate) async fn claim(store: &impl Claims, lanes: &[Lane], terms: ClaimTerms
     let found = found(&claims);
     let found = |lane: &Lane| found.get(&lane.topic).copied().unwrap_or(0);
     if !by_key.is_empty() {
-        state.lookahead.lock().has_backlog =
-            by_key.iter().any(|lane| found(lane) >= lane.slots || (more && found(lane) == 0));
+        let mut lookahead = state.lookahead.lock();
+        lookahead.has_backlog = by_key.iter().any(|lane| found(lane) >= lane.slots || (more && found(lane) == 0));
+        lookahead.is_idle = claims.is_empty();
     }
     // Such a topic is due, but nothing in its oldest window can start.
     for lane in Vec::from_iter(by_key.into_iter().filter(|lane| !more && lane.idle > 0 && found(lane) == 0)) {

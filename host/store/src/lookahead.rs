@@ -16,8 +16,10 @@ use crate::claiming::{Claims, Taken};
 use crate::turns::{ArrangeMode, window};
 use crate::{ClaimTerms, StoreError};
 
-/// Looking ahead in vain takes at most one part in this many of the time.
+/// The next look begins this multiple of the last one's duration later, so that looking in vain hardly slows deliveries.
 const SPACING: u32 = 10;
+/// The same while claims find nothing, so there are no deliveries to slow.
+const IDLE_SPACING: u32 = 2;
 const EVERY_MIN: Duration = Duration::from_millis(100);
 const CURSOR_REST_MAX: Duration = Duration::from_secs(30);
 /// The cursor stops after this long, since no other topic is claimed meanwhile.
@@ -46,7 +48,10 @@ impl Edge {
 pub(crate) struct Lookahead {
     /// Whether the last claim left due messages behind in a topic with keys.
     pub(crate) has_backlog: bool,
-    next_at: Option<Instant>,
+    /// Whether the last claim found nothing at all.
+    pub(crate) is_idle: bool,
+    /// When the last look began, and how long it took.
+    last_look: Option<(Instant, Duration)>,
     /// A topic in which the last look found a message. Every other claim continues there.
     productive: Option<Arc<str>>,
     has_just_looked: bool,
@@ -72,7 +77,9 @@ impl Lookahead {
         if lanes.is_empty() || std::mem::take(&mut self.has_just_looked) {
             return None;
         }
-        if self.has_backlog && self.next_at.is_none_or(|at| Instant::now() >= at) {
+        let spacing = if self.is_idle { IDLE_SPACING } else { SPACING };
+        let is_due = self.last_look.is_none_or(|(began, took)| began.elapsed() >= (spacing * took).max(EVERY_MIN));
+        if self.has_backlog && is_due {
             self.rounds = self.rounds.wrapping_add(1);
             return Some(lanes[self.rounds % lanes.len()]);
         }
@@ -95,7 +102,7 @@ pub(crate) async fn look(
     let has_windows = look.run(start).await.unwrap_or(false);
     let mut state = state.lock();
     state.cursors.extend(has_windows.then(|| (lane.topic.clone(), look.cursor)));
-    state.next_at = Some(began + (SPACING * began.elapsed()).max(EVERY_MIN));
+    state.last_look = Some((began, began.elapsed()));
     (state.has_just_looked, state.productive) = (true, (!look.claims.is_empty()).then(|| lane.topic.clone()));
     (look.claims, look.more)
 }

@@ -1,9 +1,10 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use outboxd::handler::CallControl;
-use outboxd::plugin::{PluginHost, PluginOptions};
+use outboxd::plugin::{Ceiling, PluginHost, PluginOptions};
 use outboxd_core::{Outcome, RetryPolicy};
 
 use crate::guest::build;
@@ -11,6 +12,10 @@ use crate::harness::{cache, ceiling, claim, error, options, word};
 
 /// The least number of cases: a lost file would be a lost test.
 const GUESTS_MIN: usize = 60;
+
+/// The budget of a guest that should end for another reason. The host's own work for a guest counts too, and takes many times as
+/// long in a debug build on a busy machine.
+const AMPLE_CPU: Duration = Duration::from_secs(60);
 
 /// A text of `tests/guests/wat`, with its expected outcome.
 struct Case {
@@ -41,15 +46,13 @@ fn read(file: &std::path::Path) -> Case {
     let expect = one("expect").unwrap_or_else(|| panic!("{name} expects nothing"));
     let says = one("says");
     let spins = expect == "cpu" || says.as_ref().is_some_and(|words| words.contains("CPU budget"));
-    // The host's own work for a guest counts too. It takes many times as long in a debug build on a busy machine.
-    // A long call gets a tenth of a core there, so its deadline lies far beyond its CPU budget.
-    let cpu = if spins { "300ms" } else { "5s" };
+    let cpu = format!("{}ms", if spins { 300 } else { AMPLE_CPU.as_millis() });
     Case {
         expect,
         says,
         longest: one("longest").map_or(8192, |text| text.parse().unwrap()),
         manifest: match notes("manifest") {
-            lines if lines.is_empty() => format!("[limits]\ncpu = \"{cpu}\"\ndeadline = \"120s\"\n"),
+            lines if lines.is_empty() => format!("[limits]\ncpu = \"{cpu}\"\ndeadline = \"300s\"\n"),
             lines => lines.join("\n"),
         },
         name,
@@ -67,7 +70,7 @@ async fn host_of(cases: &[Case]) -> (tempfile::TempDir, Arc<PluginHost>) {
     let host = PluginHost::start(PluginOptions {
         dir: dir.path().into(),
         cache_dir: Some(cache().into()),
-        ceiling: ceiling(),
+        ceiling: Ceiling { cpu: AMPLE_CPU, ..ceiling() },
         default_policy: RetryPolicy::default(),
         sandbox: options(),
         ..PluginOptions::default()

@@ -195,6 +195,8 @@ pub struct PluginLimits {
     pub shared: Option<Arc<str>>,
     /// Whether it is paced, if its manifest says.
     pub pacing: Option<bool>,
+    /// The longest time that a call can take, if that is known.
+    pub deadline: Option<Duration>,
 }
 
 /// What limits a plugin on this relay.

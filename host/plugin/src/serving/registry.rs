@@ -138,7 +138,7 @@ impl Registry {
             canary: None,
             policy: Arc::new(version.manifest.retry.clone()),
             concurrency,
-            handler: EndpointDelivery::around(handler, &version, concurrency),
+            handler: EndpointDelivery::around(handler, &version),
             loaded_at: SystemTime::now(),
             version,
             file,
@@ -168,7 +168,7 @@ impl Registry {
             loaded_at: old.loaded_at,
             policy: old.policy.clone(),
             concurrency: old.concurrency,
-            handler: EndpointDelivery::around(Arc::new(handler), &old.version, old.concurrency),
+            handler: EndpointDelivery::around(Arc::new(handler), &old.version),
         })
     }
 
@@ -310,6 +310,7 @@ impl Plugins for Registry {
                     .clone()
                     .or_else(|| plugin.newest().extras.shared_limit.clone()),
                 pacing: plugin.version.extras.pacing,
+                deadline: Some(plugin.version.manifest.limits.deadline),
             },
             order: plugin.version.manifest.order,
             spacing: plugin.version.manifest.spacing,

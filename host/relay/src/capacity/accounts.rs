@@ -126,10 +126,12 @@ impl<M> Capacity<M> {
             let running = self.shared_usage(&shared).running;
             self.shared.get_mut(&shared)?.start(running, now)
         });
-        let (Queued { message, facts, since }, turn) = self.plugins.get_mut(&name)?.start(now)?;
+        let plugin = self.plugins.get_mut(&name)?;
+        let (Queued { message, facts, since }, turn) = plugin.start(now)?;
+        let is_over_share = facts.endpoint.is_some_and(|standing| !plugin.start_endpoint_call(standing, now));
         Some(Start {
             message,
-            slot: Slot { plugin: name, facts, started: now, turn, shared_start },
+            slot: Slot { plugin: name, facts, started: now, turn, is_over_share, shared_start },
             waited: now - since,
         })
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use outboxd_core::EndpointStanding;
 use outboxd_core::pacing::Ticket;
 
 /// Identifies an outbox within one relay.
@@ -25,6 +26,8 @@ pub struct Facts {
     pub has_lost_lease: bool,
     /// It has already waited for its destination in the table.
     pub was_held_back: bool,
+    /// Set if it is a copy for a customer endpoint.
+    pub endpoint: Option<EndpointStanding>,
 }
 
 /// What a running message has taken from the accounts.
@@ -34,5 +37,7 @@ pub struct Slot {
     pub started: Instant,
     /// Its turn at its destination, if it was held back.
     pub turn: Option<Ticket>,
+    /// Its endpoint is failing, and such endpoints already have their share of the slots. It must not be sent.
+    pub is_over_share: bool,
     pub(super) shared_start: Option<std::ops::Range<Instant>>,
 }

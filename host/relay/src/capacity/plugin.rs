@@ -1,13 +1,13 @@
-//! One plugin's account: its slots, its rate limit, and the retries' share of them.
+//! One plugin's account: its slots, the shares of retries and failing endpoints, and its rate limit.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::{Account, PluginLimits};
-use outboxd_core::Bucket;
 use outboxd_core::concurrency::{AutomaticSlots, Restraint};
 use outboxd_core::failure::{Dependency, retry_slots};
 use outboxd_core::pacing::{Reply, Ticket};
+use outboxd_core::{Bucket, EndpointCalls, EndpointStanding};
 
 use super::batches::{BatchLoad, BatchSize};
 use super::held_back::HeldBack;
@@ -29,6 +29,7 @@ pub struct PluginAccount<M> {
     /// Its batch calls that have a place in its shared limit, and their messages.
     pub batch_calls: usize,
     pub batched_messages: usize,
+    endpoint_calls: EndpointCalls,
     /// The rate limit's token bucket, and when it was last refilled.
     bucket: Option<(Bucket, Instant)>,
     /// First attempts get as much time as the retries before them took.
@@ -50,6 +51,7 @@ impl<M> PluginAccount<M> {
             batch: None,
             batch_calls: 0,
             batched_messages: 0,
+            endpoint_calls: EndpointCalls::default(),
             bucket: None,
             first_attempts_favored: now..now,
             full: None,
@@ -174,7 +176,15 @@ impl<M> PluginAccount<M> {
         Some((queued, turn))
     }
 
+    /// Counts a started message for its endpoint, unless failing endpoints already have their share of the slots.
+    pub fn start_endpoint_call(&mut self, standing: EndpointStanding, now: Instant) -> bool {
+        self.endpoint_calls.start(standing, self.limit(), now)
+    }
+
     pub fn finish(&mut self, slot: &Slot, now: Instant) {
+        if let Some(standing) = slot.facts.endpoint.filter(|_| !slot.is_over_share) {
+            self.endpoint_calls.end(standing);
+        }
         self.outboxes.change(slot.facts.outbox, |account| {
             account.running -= 1;
             account.running_retries -= usize::from(slot.facts.is_retry);

@@ -3,7 +3,7 @@ use std::time::{Duration, Instant};
 use outboxd_base::plugins::{Account, PluginLimits};
 use outboxd_core::concurrency::CallEnd;
 use outboxd_core::shared_limit::{Share, SharedLimit};
-use outboxd_core::{BatchLimits, Order, Rate};
+use outboxd_core::{BatchLimits, EndpointStanding, Order, Rate};
 
 use super::*;
 
@@ -188,4 +188,23 @@ proptest::proptest! {
             proptest::prop_assert!(own().filter(|start| start.slot.facts.is_retry).count() <= concurrency - concurrency / 4);
         }
     }
+}
+
+#[test]
+fn failing_endpoints_get_half_of_the_slots_and_healthy_ones_the_rest() {
+    let mut relay = Relay::new(64, 1, 8);
+    let add = |relay: &mut Relay, count: usize, standing| {
+        let facts = Facts { endpoint: Some(standing), ..Facts::default() };
+        let account = relay.capacity.plugin(&"hooks".into(), &relay.limits, relay.now);
+        (0..count).for_each(|message| account.push(Queued { message, facts, since: relay.now }));
+        relay.start();
+        Vec::from_iter(relay.running.iter().map(|start| start.slot.is_over_share))
+    };
+
+    assert_eq!(add(&mut relay, 5, EndpointStanding::Failing), [false, false, false, false, true]);
+    relay.capacity.finish(&relay.running.pop().unwrap().slot, Finished::NotCalled, relay.now);
+    assert_eq!(add(&mut relay, 1, EndpointStanding::Failing)[4..], [true]);
+    assert_eq!(add(&mut relay, 1, EndpointStanding::Healthy)[5..], [false]);
+    relay.finish(Finished::Called(CallEnd::Other));
+    assert_eq!(add(&mut relay, 1, EndpointStanding::Failing)[5..], [false]);
 }

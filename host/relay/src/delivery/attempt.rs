@@ -25,6 +25,7 @@ use tracing::{Instrument as _, Span};
 use super::batch::{Holds, PendingResult, Slot};
 use super::checkpoints::LeasedCheckpoints;
 use super::conclusion::{conclude, report};
+use super::failing_endpoints::{deferred, would_be_sent};
 use super::leases::{FinalLease, HeldLease, Leases};
 use super::publishing::{FollowUpBuffer, Publishing, dead_letter_events};
 use super::recovery::Recovery;
@@ -179,6 +180,10 @@ impl Attempts {
         if !lease.is_trusted() {
             let error = "its lease was about to expire when a slot became free".into();
             return not_called(host_fault(Reason::Overload, error));
+        }
+        if worker.slot.is_over_share && would_be_sent(&*self.endpoints, claim).await {
+            let deferred = deferred(route.limits.deadline, (self.draw_jitter)());
+            return Attempted { policy: route.policy.clone(), ..Attempted::without_call(deferred) };
         }
         let started = Instant::now();
         let checkpoints = Arc::new(LeasedCheckpoints {
@@ -391,9 +396,13 @@ impl Attempted {
     }
 
     fn not_called(outcome: Outcome) -> Self {
+        Attempted::without_call(Handled::new(outcome))
+    }
+
+    fn without_call(handled: Handled) -> Self {
         let policy = RetryPolicy::default().into();
         Attempted {
-            result: Handled::new(outcome).into(),
+            result: handled.into(),
             held_back: None,
             called: None,
             took: Duration::ZERO,

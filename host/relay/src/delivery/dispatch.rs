@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use outboxd_base::plugins::Route;
 use outboxd_core::failure::Previous;
-use outboxd_core::{Admission, Claim, Outcome, Reason, RetryPolicy, Settlement, Transition};
+use outboxd_core::{
+    Admission, Claim, CopyTopic, EndpointStanding, Outcome, Reason, RetryPolicy, Settlement, Transition,
+};
 use outboxd_store::delivery::Notes;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -101,6 +103,8 @@ impl Attempts {
                         + u32::from(message.previous.carryover.throttled),
                     has_lost_lease: message.claim.lapses > 0,
                     was_held_back: message.previous.carryover.held_back,
+                    endpoint: CopyTopic::is_for_endpoints(&message.claim.message.topic)
+                        .then(|| EndpointStanding::after(message.claim.key_failures)),
                 };
                 match &message.route {
                     Some(route) => {
@@ -237,7 +241,7 @@ async fn run_worker(mut leased: Leased, mut worker: Worker<Leased>) {
 
 /// Builds the release of a crash suspect that has to wait for another suspect.
 fn released((claim, _): &(Claim, Previous)) -> Settlement {
-    let error = "on its last life, it waits until another such message has ended".into();
+    let error = "this message may have crashed a relay, so it waits until it can run alone".into();
     let pause = RetryPolicy::default().pause;
     let transition = Transition::Released { after: pause, reason: Reason::Overload, error };
     Settlement::of(claim, transition)

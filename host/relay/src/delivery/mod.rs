@@ -15,6 +15,7 @@ mod conclusion;
 mod dispatch;
 mod dispatcher;
 mod endpoints;
+mod failing_endpoints;
 #[cfg(test)]
 mod fakes;
 mod held_topic;

@@ -9,8 +9,8 @@ use outboxd_base::endpoints::{Endpoints, Recipient};
 use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
 use outboxd_core::failure::{Dependency, Previous};
 use outboxd_core::{
-    Blame, Claim, Contact, DisableCause, EndpointAttempt, EndpointCalls, EndpointCopy, EndpointPolicy,
-    EndpointStanding, FailingEndpoints, HealthChange, Outcome, Reason, Target, one_line,
+    Blame, Claim, Contact, DisableCause, EndpointAttempt, EndpointCopy, EndpointPolicy, FailingEndpoints, HealthChange,
+    Outcome, Reason, Target, one_line,
 };
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -18,26 +18,12 @@ use tokio::runtime::Handle;
 use super::{NO_OUTBOX, dead};
 use crate::serving::version::Version;
 
-/// The longest average wait of a copy that found no slot.
-const DEFERRAL_MAX: Duration = Duration::from_secs(10);
-
 /// Wraps the handler of a plugin with `endpoints`.
 pub(crate) struct EndpointDelivery {
     inner: Arc<dyn Handler>,
     version: Arc<Version>,
     policy: EndpointPolicy,
-    slots: usize,
-    calls: Mutex<EndpointCalls>,
     failing: Mutex<FailingEndpoints>,
-}
-
-/// A call in flight, until it is dropped.
-struct Slot<'a>(&'a Mutex<EndpointCalls>, EndpointStanding);
-
-impl Drop for Slot<'_> {
-    fn drop(&mut self) {
-        self.0.lock().end(self.1);
-    }
 }
 
 #[async_trait]
@@ -49,9 +35,6 @@ impl Handler for EndpointDelivery {
         let endpoint = match self.load(&*endpoints, claim).await {
             Ok(endpoint) => Arc::new(endpoint),
             Err(refused) => return CallResult::from(*refused),
-        };
-        let Some(slot) = self.take_slot(EndpointStanding::after(claim.key_failures)) else {
-            return CallResult::from(self.deferred());
         };
         let restored = Arc::new(Claim { message: EndpointCopy::restore(&claim.message), ..**claim });
         let call = CallControl { recipient: Some(endpoint.clone()), ..call };
@@ -72,7 +55,6 @@ impl Handler for EndpointDelivery {
         if let Some(change) = change.or_else(|| self.new_error(&endpoint, attempt)) {
             self.record(&*endpoints, &endpoint, change, &mut handled.outcome).await;
         }
-        drop(slot);
         result
     }
 
@@ -82,17 +64,10 @@ impl Handler for EndpointDelivery {
 }
 
 impl EndpointDelivery {
-    /// Returns `inner` itself if the version has no `endpoints`. `slots` is the plugin's concurrency.
-    pub(crate) fn around(inner: Arc<dyn Handler>, version: &Arc<Version>, slots: usize) -> Arc<dyn Handler> {
+    /// Returns `inner` itself if the version has no `endpoints`.
+    pub(crate) fn around(inner: Arc<dyn Handler>, version: &Arc<Version>) -> Arc<dyn Handler> {
         let Some(policy) = version.manifest.endpoints.clone() else { return inner };
-        Arc::new(EndpointDelivery {
-            inner,
-            version: version.clone(),
-            policy,
-            slots,
-            calls: Mutex::default(),
-            failing: Mutex::default(),
-        })
+        Arc::new(EndpointDelivery { inner, version: version.clone(), policy, failing: Mutex::default() })
     }
 
     /// Loads the copy's endpoint anew for each attempt, so that a new URL, a rotation and a deletion apply to waiting copies.
@@ -122,18 +97,6 @@ impl EndpointDelivery {
         let as_first = EndpointAttempt { failing_for: None, ..attempt }.health_change(None, u32::MAX);
         as_first
             .filter(|_| self.failing.lock().has_new_error(&endpoint.id, attempt.outcome.parts().1.unwrap_or_default()))
-    }
-
-    fn take_slot(&self, standing: EndpointStanding) -> Option<Slot<'_>> {
-        let may_start = self.calls.lock().start(standing, self.slots, Instant::now());
-        may_start.then(|| Slot(&self.calls, standing))
-    }
-
-    /// Releases a copy for about as long as a hanging call takes. It keeps its endpoint's slot meanwhile, so the
-    /// endpoint's other copies are not claimed in its place.
-    fn deferred(&self) -> Handled {
-        let wait = self.version.manifest.limits.deadline.min(DEFERRAL_MAX).mul_f64(0.5 + fastrand::f64());
-        Handled { pause_key: Some(wait), ..released("failing endpoints already hold their share of the slots".into()) }
     }
 
     /// Writes a change of health. If that fails, a later attempt makes the same change.

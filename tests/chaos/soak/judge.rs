@@ -14,6 +14,7 @@ const RECOVERY: Duration = Duration::from_secs(30);
 /// The defaults of `relay.lease` and `retry.max_attempts`.
 const LEASE: Duration = Duration::from_secs(30);
 const ATTEMPTS_MAX: usize = 25;
+pub const SLOW_CALL: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Stream {
@@ -21,10 +22,19 @@ pub enum Stream {
     WebhookWithOutage,
     TypeScript,
     Endpoints,
+    Quota,
+    SlowCalls,
 }
 
 impl Stream {
-    pub const ALL: [Stream; 4] = [Stream::Webhook, Stream::WebhookWithOutage, Stream::TypeScript, Stream::Endpoints];
+    pub const ALL: [Stream; 6] = [
+        Stream::Webhook,
+        Stream::WebhookWithOutage,
+        Stream::TypeScript,
+        Stream::Endpoints,
+        Stream::Quota,
+        Stream::SlowCalls,
+    ];
 
     /// Also the path of its requests.
     pub fn topic(self) -> &'static str {
@@ -33,6 +43,8 @@ impl Stream {
             Stream::WebhookWithOutage => "partner",
             Stream::TypeScript => "orders",
             Stream::Endpoints => "events",
+            Stream::Quota => "metered",
+            Stream::SlowCalls => "reports",
         }
     }
 }
@@ -40,6 +52,8 @@ impl Stream {
 pub struct Faults {
     pub outage: Range<Instant>,
     pub bad_deploy: Range<Instant>,
+    /// From the pause of the topic with the quota, until the quota has had time for its backlog.
+    pub backlog: Range<Instant>,
     pub kill: Instant,
 }
 
@@ -49,7 +63,8 @@ impl Faults {
         let failure = match stream {
             Stream::WebhookWithOutage => Some(&self.outage),
             Stream::TypeScript => Some(&self.bad_deploy),
-            Stream::Webhook | Stream::Endpoints => None,
+            Stream::Quota => Some(&self.backlog),
+            Stream::Webhook | Stream::Endpoints | Stream::SlowCalls => None,
         };
         // A fixed handler takes a moment to load.
         let failure = failure.filter(|time| (time.start - ON_TIME..time.end + ON_TIME).contains(&published));
@@ -58,8 +73,9 @@ impl Faults {
     }
 
     /// Returns whether a fault may have kept the relay from recording the response to a request.
-    fn explain_duplicate(&self, stream: Stream, first: Instant) -> bool {
-        shortly_before(self.kill).contains(&first)
+    fn explain_duplicate(&self, stream: Stream, number: usize, first: Instant) -> bool {
+        let call = if stream == Stream::SlowCalls && is_slow(number) { SLOW_CALL } else { Duration::ZERO };
+        (shortly_before(self.kill - call).start..shortly_before(self.kill).end).contains(&first)
             || (stream == Stream::WebhookWithOutage && shortly_before(self.outage.start).contains(&first))
     }
 }
@@ -72,6 +88,11 @@ fn shortly_before(fault: Instant) -> Range<Instant> {
 /// One message in twenty is bad.
 pub fn is_bad(number: usize) -> bool {
     number % 20 == 7
+}
+
+/// Of [`Stream::SlowCalls`], about six such calls are in flight at any time.
+pub fn is_slow(number: usize) -> bool {
+    number.is_multiple_of(120)
 }
 
 #[derive(Default)]
@@ -102,7 +123,7 @@ pub fn judge(stream: Stream, published: &[Instant], received: &[Received], fault
             problem("never arrived".into());
             continue;
         };
-        if arrivals.len() > 1 + usize::from(faults.explain_duplicate(stream, first)) {
+        if arrivals.len() > 1 + usize::from(faults.explain_duplicate(stream, number, first)) {
             problem(format!("arrived {} times", arrivals.len()));
         }
         let delay = faults.delay(stream, published);

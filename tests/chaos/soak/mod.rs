@@ -1,8 +1,10 @@
-//! Two relays with the settings of `outboxd init` deliver a steady load through ordinary trouble: bad payloads, an open
-//! snapshot, a target's outage, a bad deploy and a killed relay. `OUTBOXD_SOAK_MINUTES` sets the duration, 30 by default.
+//! Two relays with the settings of `outboxd init` and a remote database deliver a steady load through ordinary trouble: bad
+//! payloads, slow calls, an open snapshot, a target's outage, a quota, deploys and a killed relay. `OUTBOXD_SOAK_MINUTES` sets
+//! the duration, 30 by default.
 
 mod judge;
 mod project;
+mod quota;
 mod resources;
 
 use std::ops::Range;
@@ -18,8 +20,10 @@ use self::project::{BROKEN_HANDLER, HANDLER, Project, TICK};
 use self::resources::Samples;
 use crate::round::alone;
 
-/// Each stream gets one message in this time, which makes 50 per second in all.
+/// Each stream gets one message in this time, which makes 75 per second in all.
 const PUBLISH_EVERY: Duration = Duration::from_millis(80);
+/// How long the topic with the quota is paused. The quota takes about half as long for its backlog.
+const PAUSE: Duration = Duration::from_secs(20);
 
 #[test]
 #[ignore = "30 minutes: tests/long soak"]
@@ -38,9 +42,9 @@ fn healthy_messages_arrive_once_and_on_time_and_resources_stay_flat() {
         (published.join().expect("the producer ends"), samples.join().expect("the sampler ends"), faults)
     });
     let waiting = "select count(*) from outbox where state <> 'delivered' and payload::jsonb ->> 'bad' = 'false'";
-    wait_for(PATIENCE, || number(&database, waiting) == 0);
+    wait_for(PATIENCE + judge::SLOW_CALL, || number(&database, waiting) == 0);
 
-    let received = [project.steady.received(), project.unsteady.received()].concat();
+    let received = [project.steady.received(), project.unsteady.received(), project.metered.accepted()].concat();
     let mut problems = samples.problems();
     for stream in Stream::ALL {
         let verdict = judge::judge(stream, &published, &received, &faults);
@@ -48,7 +52,10 @@ fn healthy_messages_arrive_once_and_on_time_and_resources_stay_flat() {
         problems.extend(verdict.problems);
     }
     problems.extend(judge::judge_ticks(&received, (run.end - run.start).as_secs() / TICK.as_secs()));
-    println!("{samples}");
+    let (throttled, backlog) = (project.metered.throttled(), PAUSE.div_duration_f64(PUBLISH_EVERY) as usize);
+    let summary = format!("{throttled} requests were throttled, with a backlog of {backlog}");
+    println!("{samples}{summary}");
+    problems.extend((!(1..2 * backlog).contains(&throttled)).then_some(summary));
     assert!(problems.is_empty(), "{} problems: {:#?}", problems.len(), &problems[..problems.len().min(20)]);
 
     let kept = "select count(*) from outbox where state <> 'delivered' and payload::jsonb ->> 'bad' = 'true'";
@@ -101,9 +108,21 @@ fn cause_trouble(project: &mut Project, victim: RelayProcess, run: &Range<Instan
     at_percent(60);
     let replacement = project.start_relay();
 
+    let paused = at_percent(65);
+    project.stage.outboxd(&["pause", Stream::Quota.topic()]).ok();
+    sleep_until(paused + PAUSE);
+    project.stage.outboxd(&["resume", Stream::Quota.topic()]).ok();
+    let backlog = paused..Instant::now() + PAUSE / 2;
+
     at_percent(75);
     report.execute("commit").expect("the snapshot ends");
-    (Faults { outage, bad_deploy, kill }, replacement)
+
+    // A good deploy is no fault, so it excuses no delay.
+    for percent in 76..90 {
+        at_percent(percent);
+        project.deploy(&format!("{HANDLER}// Version {percent}.\n"));
+    }
+    (Faults { outage, bad_deploy, backlog, kill }, replacement)
 }
 
 fn sleep_until(time: Instant) {

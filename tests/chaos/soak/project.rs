@@ -3,9 +3,14 @@
 use std::fs;
 use std::time::Duration;
 
+use outboxd_test_support::postgres::TestPostgres;
+use outboxd_test_support::proxy::{Fashion, Proxy};
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::sql::execute;
 use outboxd_test_support::stage::{RelayProcess, Stage};
+
+use super::judge::{SLOW_CALL, is_slow};
+use super::quota::MeteredTarget;
 
 pub const TENANTS: usize = 9;
 pub const TICK: Duration = Duration::from_secs(5);
@@ -29,16 +34,28 @@ pub struct Project {
     pub steady: Receiver,
     /// The target that has an outage.
     pub unsteady: Receiver,
+    pub metered: MeteredTarget,
+    /// Between the relays and their database.
+    _network: Proxy,
 }
 
 impl Project {
     pub fn new() -> Project {
-        let project = Project { stage: Stage::postgres(), steady: receiver(), unsteady: receiver() };
-        let Project { stage, steady, unsteady } = &project;
+        let stage = Stage::postgres();
+        let network = Proxy::before_postgres(TestPostgres::shared().socket_folder());
+        network.behave(Fashion::Delay(Duration::from_millis(2)));
+        let database = network.postgres_url(stage.database.split(['/', '?']).nth(3).expect("the database's name"));
+        let project = Project {
+            stage,
+            steady: receiver(),
+            unsteady: receiver(),
+            metered: MeteredTarget::start(),
+            _network: network,
+        };
+        let Project { stage, steady, unsteady, metered, .. } = &project;
         let config = format!(
-            "database = {:?}\nplugins = 'plugins'\nadmin = '127.0.0.1:0'\nrelay.concurrency = 'auto'\n\
-             sandbox.private_networks = ['127.0.0.0/8']\n",
-            stage.database
+            "database = {database:?}\nplugins = 'plugins'\nadmin = '127.0.0.1:0'\nrelay.concurrency = 'auto'\n\
+             sandbox.private_networks = ['127.0.0.0/8']\n"
         );
         fs::write(stage.config(), config).expect("written");
 
@@ -51,6 +68,8 @@ impl Project {
              grants.endpoints.hosts = ['http://127.0.0.1:*']\n";
         project.write("hooks.toml", &webhook(&sender("hooks", steady)));
         project.write("partner.toml", &webhook(&sender("partner", unsteady)));
+        project.write("metered.toml", &webhook(&sender("metered", &metered.receiver)));
+        project.write("reports.toml", &webhook(&(sender("reports", steady) + "limits.deadline = '90s'\n")));
         project.write("ticks.toml", &webhook(&(sender("ticks", steady) + &schedule)));
         project.write("customers.toml", &webhook(endpoints));
         project.write("orders.toml", &sender("orders", steady));
@@ -80,11 +99,15 @@ impl Project {
     }
 }
 
-/// Takes 50 ms, and fails on bad payloads in the way that causes the most retries.
+/// Takes 50 ms, except for slow reports, and fails on bad payloads in the way that causes the most retries.
 fn receiver() -> Receiver {
     let receiver = Receiver::start();
     receiver.answer(|request| {
-        Answer::status(if request.json()["bad"] == true { 500 } else { 200 }).after(Duration::from_millis(50))
+        let payload = request.json();
+        let is_slow =
+            request.path == "/reports" && payload["number"].as_u64().is_some_and(|number| is_slow(number as usize));
+        let call = if is_slow { SLOW_CALL } else { Duration::from_millis(50) };
+        Answer::status(if payload["bad"] == true { 500 } else { 200 }).after(call)
     });
     receiver
 }

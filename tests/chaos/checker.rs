@@ -235,6 +235,7 @@ mod tests {
             delivered_at: Some(at(120)),
             results: vec!["delivered".into()],
             settled_attempt: Some(1),
+            history: "[]".into(),
         };
         let truth = Truth { orders: [id].into(), rows: [(id, row)].into() };
         let fates = Fates { committed: vec![id], ..Fates::default() };

@@ -115,6 +115,7 @@ impl Market {
         drain(&self.runtime, stage);
         let drained = began.elapsed();
         let mut truth = self.runtime.block_on(truth::read(stage.database()));
+        stage.save_histories(&truth.histories());
         if stage.faults.all().iter().any(|fault| fault.kind == Kind::DatabaseClockStepped) {
             truth.by_our_clock(SystemTime::now());
         }
@@ -321,12 +322,18 @@ impl Round {
         ];
         let mut text = String::new();
         for (what, which) in wrongs.into_iter().filter(|(_, which)| !which.is_empty()) {
-            let shown: Vec<&str> = which.iter().take(10).map(String::as_str).collect();
+            let with_evidence = |wrong: &String| {
+                let id = wrong.split_once(':').map(|(id, _)| id).filter(|id| Uuid::parse_str(id).is_ok());
+                [vec![wrong.clone()], id.map(|id| stage.evidence_about(id)).unwrap_or_default()].concat().join("\n    ")
+            };
+            let shown: Vec<String> = which.iter().take(10).map(with_evidence).collect();
             text.push_str(&format!("{what}:\n  {}\n", shown.join("\n  ")));
         }
         if !text.is_empty() {
             let (seed, kept) = (self.seed.0, stage.keep());
-            println!("{text}logs, deliveries and faults are in {kept:?}; OUTBOXD_CHAOS_SEED={seed} repeats the faults");
+            println!(
+                "{text}logs, histories, deliveries and faults are in {kept:?}; OUTBOXD_CHAOS_SEED={seed} repeats the faults"
+            );
             self.failure = Some(text);
         }
         self

@@ -204,6 +204,16 @@ impl Stage {
         dir.keep()
     }
 
+    pub fn save_histories(&self, histories: &str) {
+        fs::write(self.path().join("histories.txt"), histories).expect("the histories are written");
+    }
+
+    /// Returns a message's history, and the log lines that name it.
+    pub fn evidence_about(&self, id: &str) -> Vec<String> {
+        let histories = fs::read_to_string(self.path().join("histories.txt")).unwrap_or_default();
+        histories.lines().chain(self.logs().lines()).filter(|line| line.contains(id)).map(String::from).collect()
+    }
+
     /// The logs of all relays.
     pub fn logs(&self) -> String {
         let of = |number| fs::read(self.path().join(format!("relay-{number}/log"))).unwrap_or_default();
@@ -244,6 +254,8 @@ impl Relay<'_> {
         let mut command = self.stage.command(&self.program, &self.folder);
         // The manifest cannot name the process: a relay may begin with the last good version, which is its predecessor's.
         command.env("SENDER", format!("{SENDER}{}", self.incarnation)).envs(self.environment.iter().cloned());
+        // This shows whether a relay saw the response to a request that it sent again.
+        command.env("OUTBOXD_LOG", "info,outboxd_relay::delivery=debug");
         command.env_remove("OUTBOXD_DATABASE").arg("run").stdout(Stdio::null()).stderr(log);
         let child = self.stage.starter.start(command).expect("outboxd starts");
         pids.push(child.id());

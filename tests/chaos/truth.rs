@@ -18,6 +18,8 @@ pub struct Row {
     pub results: Vec<String>,
     /// The number of the attempt that was settled last.
     pub settled_attempt: Option<i64>,
+    /// As JSON.
+    pub history: String,
 }
 
 /// The rows of the business and of the outbox.
@@ -28,6 +30,14 @@ pub struct Truth {
 }
 
 impl Truth {
+    /// Returns one line for each message.
+    pub fn histories(&self) -> String {
+        let line = |(id, row): (&Uuid, &Row)| {
+            format!("{id} is {} after {} attempts: {}\n", row.state, row.attempts, row.history)
+        };
+        self.rows.iter().map(line).collect()
+    }
+
     /// Corrects the times of a server whose clock was whole hours off: they become those of this machine, where it is
     /// `now` and nothing is half an hour old.
     pub fn by_our_clock(&mut self, now: SystemTime) {
@@ -146,9 +156,9 @@ pub async fn integrity(url: &str) -> String {
 }
 
 fn row((_, state, reason, attempts, delivered_ms, history): Columns) -> Row {
-    let history: Vec<Value> = serde_json::from_str(&history).expect("a history");
-    let results = history.iter().map(|entry| entry["result"].as_str().unwrap_or_default().to_owned()).collect();
-    let settled_attempt = history.last().and_then(|entry| entry["attempt"].as_i64());
+    let entries: Vec<Value> = serde_json::from_str(&history).expect("a history");
+    let results = entries.iter().map(|entry| entry["result"].as_str().unwrap_or_default().to_owned()).collect();
+    let settled_attempt = entries.last().and_then(|entry| entry["attempt"].as_i64());
     let at = |ms: i64| UNIX_EPOCH + Duration::from_millis(u64::try_from(ms).unwrap_or_default());
-    Row { state, reason, attempts, delivered_at: delivered_ms.map(at), results, settled_attempt }
+    Row { state, reason, attempts, delivered_at: delivered_ms.map(at), results, settled_attempt, history }
 }

@@ -120,10 +120,10 @@ fn configuration(global: &Global, has_url: bool) -> String {
 # The database that your application writes to: "sqlite:FILE", "postgres://USER:PASSWORD@HOST/NAME" or "mysql://…".
 database = {database}
 {table}
-# Each file in this folder is a plugin, which delivers messages. A changed file serves at once, without a restart.
+# Each file in this folder is a plugin, which delivers messages. A changed file is reloaded without a restart.
 plugins = "plugins"
 
-# The page that shows messages and plugins, for this machine only.
+# The address of the admin UI. This one is reachable only from this machine.
 admin = "127.0.0.1:8787"
 
 # Runs more calls at once while a target keeps up, and fewer when it refuses them.

@@ -48,14 +48,18 @@ pub struct CallControl {
     pub batch_wait: Option<CancellationToken>,
     /// Set if the plugin is paced. Each request must then take its turn here.
     pub pacing: Option<Arc<CallPacing>>,
-    /// Set if the plugin has batches and a shared limit, which counts calls and not messages.
+    /// Set if the plugin has batches. The relay sees only their messages otherwise, and its limits count calls.
     pub batch_gate: Option<Arc<dyn BatchGate>>,
 }
 
-/// Admits the calls of a plugin with batches to its shared limit.
+/// Admits the calls of a plugin with batches.
 #[async_trait]
 pub trait BatchGate: Send + Sync {
-    /// Waits a few seconds for a permit, which is kept during the call. The error is the outcome of the batch's `messages`.
+    /// Returns the longest time that a batch may wait for more messages.
+    fn fill_wait_max(&self) -> Duration;
+
+    /// Returns a permit, which is kept during the call. It waits a few seconds for a shared limit, and then fails with the
+    /// outcome of the batch's `messages`.
     async fn enter(&self, messages: usize) -> Result<Box<dyn Send>, Outcome>;
 }
 

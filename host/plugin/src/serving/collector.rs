@@ -19,9 +19,6 @@ use super::called::Called;
 use super::version::Version;
 use crate::runtime::Sandbox;
 
-/// Under a shared limit, messages are claimed for a start time, which would lapse during a long wait.
-const SHARED_LIMIT_WAIT_MAX: Duration = Duration::from_millis(20);
-
 /// The relay claims for full batches. Smaller ones could keep its slots, and their leases, for hours.
 const SHRUNKEN_WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -125,7 +122,7 @@ impl Collector {
         }
         let batch = open.entry(kind.clone()).or_insert_with(|| {
             let (batch, wait) = (Arc::<Batch>::default(), member.control.batch_wait.clone());
-            let wait_max = member.control.batch_gate.as_ref().map_or(Duration::MAX, |_| SHARED_LIMIT_WAIT_MAX);
+            let wait_max = member.control.batch_gate.as_ref().map_or(Duration::MAX, |gate| gate.fill_wait_max());
             let wait = wait.map(|until| (self.limits.wait.min(wait_max), until));
             self.sandbox.threads().spawn(self.clone().run(kind.clone(), batch.clone(), wait));
             batch

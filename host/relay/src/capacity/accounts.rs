@@ -136,7 +136,7 @@ impl<M> Capacity<M> {
         })
     }
 
-    /// Starts a batch call within its plugin's shared limit, or returns when to try again, if that is known.
+    /// Starts a batch call. If its plugin's shared limit has no room, returns when to try again, if that is known.
     pub fn start_batch(&mut self, name: &str, messages: usize, now: Instant) -> Result<(), Option<Instant>> {
         if let Some(shared) = self.plugins.get(name).and_then(|plugin| plugin.limits.shared.clone()) {
             let running = self.shared_usage(&shared).running;
@@ -151,10 +151,11 @@ impl<M> Capacity<M> {
         Ok(())
     }
 
-    pub fn finish_batch(&mut self, name: &str, messages: usize, now: Instant) {
+    pub fn finish_batch(&mut self, outbox: OutboxId, name: &str, messages: usize, now: Instant) {
         if let Some(plugin) = self.plugins.get_mut(name) {
             plugin.batch_calls -= 1;
             plugin.batched_messages -= messages;
+            self.to_wake.extend(plugin.has_room(now).then_some(outbox));
         }
         self.wake_waiting(None, now);
     }

@@ -22,8 +22,8 @@ impl BatchSize {
         BatchSize { limits, message_bytes: before.map_or(message_bytes, average) }
     }
 
-    pub fn load(self, concurrency: usize, messages: usize) -> BatchLoad {
-        BatchLoad { concurrency, per_call: self.limits.fitting(self.message_bytes), messages }
+    pub fn load(self, concurrency: usize, calls_in_flight: usize, messages: usize) -> BatchLoad {
+        BatchLoad { concurrency, calls_in_flight, per_call: self.limits.fitting(self.message_bytes), messages }
     }
 }
 
@@ -32,6 +32,7 @@ impl BatchSize {
 pub struct BatchLoad {
     /// The most concurrent calls.
     pub concurrency: usize,
+    pub calls_in_flight: usize,
     pub per_call: usize,
     /// The messages that are being collected, delivered or claimed.
     pub messages: usize,
@@ -48,6 +49,8 @@ impl BatchLoad {
     pub fn room(self, more_calls: usize) -> usize {
         let calls = self.calls().saturating_add(more_calls).min(self.concurrency);
         let room = (calls * self.per_call).saturating_sub(self.messages);
+        // A call in flight takes no more messages, however few it has. They would wait here while another relay is idle.
+        let room = room.min(self.concurrency.saturating_sub(self.calls_in_flight) * self.per_call);
         if calls > 1 && room < self.per_call / 2 { 0 } else { room }
     }
 }
@@ -60,7 +63,7 @@ mod tests {
 
     #[test]
     fn a_slot_stands_for_a_batch_and_its_free_part_needs_no_other() {
-        let load = |messages| BatchLoad { concurrency: 4, per_call: 500, messages };
+        let load = |messages| BatchLoad { concurrency: 4, calls_in_flight: 0, per_call: 500, messages };
 
         assert_eq!([0, 1, 500, 501, 9000].map(|messages| load(messages).calls()), [0, 1, 1, 2, 4]);
         assert_eq!([load(0).room(0), load(0).room(64), load(499).room(0), load(1900).room(64)], [0, 2000, 1, 0]);
@@ -72,7 +75,7 @@ mod tests {
         let after = |size, bytes| BatchSize::after(Some(size), limits, bytes);
         let large = BatchSize::after(None, limits, 1 << 19);
 
-        assert_eq!(large.load(1, 0).per_call, 2);
-        assert_eq!([100; 100].into_iter().fold(large, after).load(1, 0).per_call, 100);
+        assert_eq!(large.load(1, 0, 0).per_call, 2);
+        assert_eq!([100; 100].into_iter().fold(large, after).load(1, 0, 0).per_call, 100);
     }
 }

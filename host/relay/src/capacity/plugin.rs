@@ -26,7 +26,7 @@ pub struct PluginAccount<M> {
     pub prefetch: Prefetch,
     /// Set if it takes batches. Each of its messages then starts at once, and waits in the plugin's collector.
     batch: Option<BatchSize>,
-    /// Its batch calls that have a place in its shared limit, and their messages.
+    /// Its batch calls in flight, and their messages.
     pub batch_calls: usize,
     pub batched_messages: usize,
     endpoint_calls: EndpointCalls,
@@ -91,14 +91,14 @@ impl<M> PluginAccount<M> {
     /// Returns how many of the relay's slots so many of its messages use.
     pub fn calls_for(&self, messages: usize) -> usize {
         match self.batch {
-            Some(size) => size.load(self.slots(), messages).calls(),
+            Some(size) => size.load(self.slots(), self.batch_calls, messages).calls(),
             None => messages.min(self.slots().max(self.outboxes.total.running)),
         }
     }
 
     /// Returns its load if it takes batches. Its first claim is that of any plugin, since no message's size is known.
     pub fn batch_load(&self) -> Option<BatchLoad> {
-        Some(self.batch?.load(self.slots(), self.messages()))
+        Some(self.batch?.load(self.slots(), self.batch_calls, self.messages()))
     }
 
     /// Returns how many messages to wake for the pace of an [`super::Overflow`], or `None` if that slows nothing.

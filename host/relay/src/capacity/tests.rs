@@ -96,6 +96,22 @@ fn batches_are_claimed_whole_and_use_one_slot_each() {
 }
 
 #[test]
+fn nothing_is_claimed_for_batch_calls_that_have_started() {
+    let mut relay = Relay::new(64, 1, 2);
+    relay.limits.batch = Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO });
+    relay.add("rows", 2, false);
+
+    let claimable = [(); 2].map(|()| {
+        relay.capacity.start_batch("rows", 1, relay.now).unwrap();
+        relay.claimable("rows")
+    });
+    relay.capacity.finish_batch(0, "rows", 1, relay.now);
+
+    assert_eq!(claimable, [500, 0]);
+    assert_eq!((relay.claimable("rows"), relay.capacity.to_wake.pop()), (500, Some(0)));
+}
+
+#[test]
 fn a_message_that_missed_a_small_batch_asks_its_shared_limit_for_another_call() {
     let mut relay = Relay::new(64, 1, 4);
     relay.limits.batch = Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO });

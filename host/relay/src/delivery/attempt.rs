@@ -23,6 +23,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::{Instrument as _, Span};
 
 use super::batch::{Holds, PendingResult, Slot};
+use super::batch_calls::BatchCalls;
 use super::checkpoints::LeasedCheckpoints;
 use super::conclusion::{conclude, report};
 use super::failing_endpoints::{deferred, would_be_sent};
@@ -30,7 +31,7 @@ use super::leases::{FinalLease, HeldLease, Leases};
 use super::publishing::{FollowUpBuffer, Publishing, dead_letter_events};
 use super::recovery::Recovery;
 use super::results::{FLUSH_AT, FLUSH_AT_KEYED, FLUSH_IMMEDIATELY, Results};
-use super::slots::{OutboxSlots, SharedBatches, Worker};
+use super::slots::{OutboxSlots, Worker};
 use super::waker::Waker;
 use crate::capacity::Finished;
 
@@ -134,15 +135,15 @@ impl Attempts {
 
     /// Releases a message until its turn at a pace, which is expected `within` this time.
     pub fn hold_back(self: &Arc<Self>, leased: Leased, pace: Dependency, within: Duration) {
-        let mut attempted = Attempted::not_called(host_fault(Reason::Overload, HELD_BACK.into()));
+        let handled = Handled::new(host_fault(Reason::Overload, HELD_BACK.into()));
+        let mut attempted = Attempted::not_called(handled, leased.route.as_deref());
         attempted.held_back = Some((pace, within));
-        attempted.policy = leased.route.as_ref().map_or(attempted.policy, |route| route.policy.clone());
         self.finish_when_buffered(leased, attempted, None);
     }
 
     /// Submits an outcome without calling the plugin, once the result buffer has a slot.
     pub fn skip(self: &Arc<Self>, leased: Leased, outcome: Outcome) {
-        self.finish_when_buffered(leased, Attempted::not_called(outcome), None);
+        self.finish_when_buffered(leased, Attempted::not_called(Handled::new(outcome), None), None);
     }
 
     fn finish_when_buffered(
@@ -169,7 +170,7 @@ impl Attempts {
     /// Calls the plugin. Every failure is returned as an outcome.
     async fn call(&self, leased: &Leased, route: &Route, worker: &mut Worker<Leased>) -> Attempted {
         let Leased { claim, previous, lease, .. } = leased;
-        let not_called = |outcome| Attempted { policy: route.policy.clone(), ..Attempted::not_called(outcome) };
+        let not_called = |outcome| Attempted::not_called(Handled::new(outcome), Some(route));
         if self.stopping.is_cancelled() {
             return not_called(host_fault(Reason::Interrupted, STOPPED.into()));
         }
@@ -182,8 +183,7 @@ impl Attempts {
             return not_called(host_fault(Reason::Overload, error));
         }
         if worker.slot.is_over_share && would_be_sent(&*self.endpoints, claim).await {
-            let deferred = deferred(route.limits.deadline, (self.draw_jitter)());
-            return Attempted { policy: route.policy.clone(), ..Attempted::without_call(deferred) };
+            return Attempted::not_called(deferred(route.limits.deadline, (self.draw_jitter)()), Some(route));
         }
         let started = Instant::now();
         let checkpoints = Arc::new(LeasedCheckpoints {
@@ -208,8 +208,14 @@ impl Attempts {
         let is_paced = route.limits.pacing.unwrap_or(self.paces_by_default);
         let pacing = is_paced
             .then(|| CallPacing::new(slots(), route.plugin.clone(), previous.past.is_retry, worker.slot.turn.take()));
-        let batch_gate = route.limits.batch.and(route.limits.shared.as_ref()).map(|_| -> Arc<dyn BatchGate> {
-            Arc::new(SharedBatches { slots: slots(), plugin: route.plugin.clone(), stopping: self.stopping.clone() })
+        let batch_gate = route.limits.batch.map(|_| -> Arc<dyn BatchGate> {
+            Arc::new(BatchCalls {
+                slots: slots(),
+                outbox: self.slots.id,
+                plugin: route.plugin.clone(),
+                has_shared_limit: route.limits.shared.is_some(),
+                stopping: self.stopping.clone(),
+            })
         });
         // Crash suspects come one at a time. A route without batches may lead to a canary with them.
         let can_fill_batch = route.limits.batch.is_some() && leased.suspect_permit.is_none();
@@ -395,12 +401,8 @@ impl Attempted {
         })
     }
 
-    fn not_called(outcome: Outcome) -> Self {
-        Attempted::without_call(Handled::new(outcome))
-    }
-
-    fn without_call(handled: Handled) -> Self {
-        let policy = RetryPolicy::default().into();
+    fn not_called(handled: Handled, route: Option<&Route>) -> Self {
+        let policy = route.map_or_else(Arc::default, |route| route.policy.clone());
         Attempted {
             result: handled.into(),
             held_back: None,

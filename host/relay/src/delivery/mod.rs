@@ -9,6 +9,7 @@
 
 mod attempt;
 mod batch;
+mod batch_calls;
 mod checkpoints;
 mod claimer;
 mod conclusion;

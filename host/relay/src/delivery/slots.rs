@@ -7,20 +7,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use async_trait::async_trait;
-use outboxd_base::plugins::BatchGate;
 use outboxd_base::plugins::pacing::{Pacer, Turn, TurnRequest};
 use outboxd_core::pacing::{Destination, Reply, Ticket};
-use outboxd_core::{Blame, Outcome, Reason};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::{sleep_until, timeout_at};
-use tokio_util::sync::CancellationToken;
+use tokio::time::sleep_until;
 
 use crate::capacity::{Capacity, Finished, OutboxId, Released, Slot, Start};
-
-/// A batch that its shared limit doesn't admit within this time is released.
-const BATCH_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A claimed message.
 pub trait Work: Sized + Send + 'static {
@@ -205,50 +198,5 @@ impl<M: Work> Pacer for Slots<M> {
         self.with(|capacity, now| {
             capacity.plugins.get(plugin).is_some_and(|plugin| plugin.held_back.paces.accepts_others(ticket, to, now))
         })
-    }
-}
-
-/// Admits a plugin's batch calls to its shared limit, until `stopping` is cancelled.
-pub struct SharedBatches<M> {
-    pub slots: Arc<Slots<M>>,
-    pub plugin: Arc<str>,
-    pub stopping: CancellationToken,
-}
-
-struct BatchPermit<M: Work> {
-    slots: Arc<Slots<M>>,
-    plugin: Arc<str>,
-    messages: usize,
-}
-
-#[async_trait]
-impl<M: Work> BatchGate for SharedBatches<M> {
-    async fn enter(&self, messages: usize) -> Result<Box<dyn Send>, Outcome> {
-        let give_up_at = now() + BATCH_WAIT_MAX;
-        while now() < give_up_at && !self.stopping.is_cancelled() {
-            let room = self.slots.shared_room.notified();
-            match self.slots.with(|capacity, now| capacity.start_batch(&self.plugin, messages, now)) {
-                Ok(()) => {
-                    return Ok(Box::new(BatchPermit {
-                        slots: self.slots.clone(),
-                        plugin: self.plugin.clone(),
-                        messages,
-                    }));
-                }
-                Err(at) => timeout_at(at.unwrap_or(give_up_at).into(), room).await.ok(),
-            };
-        }
-        Err(Outcome::Fault {
-            reason: Reason::Interrupted,
-            error: "released because its shared limit had no room for its batch".into(),
-            blame: Blame::Host,
-        })
-    }
-}
-
-impl<M: Work> Drop for BatchPermit<M> {
-    fn drop(&mut self) {
-        self.slots.with(|capacity, now| capacity.finish_batch(&self.plugin, self.messages, now));
-        self.slots.shared_room.notify_waiters();
     }
 }

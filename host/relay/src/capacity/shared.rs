@@ -1,12 +1,12 @@
 //! This relay's part of a limit that all relays share, and how its plugins take turns in it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use outboxd_core::shared_limit::{Share, SharedLimit, Wanted};
+use outboxd_core::transcript::checksum;
 
 use super::message::OutboxId;
 
@@ -176,15 +176,15 @@ impl SharedAccount {
         }
     }
 
-    /// Names each plugin with due messages, and their outboxes, since another relay may run it for other ones. A hash keeps the
-    /// row small.
+    /// Names each plugin with due messages, and their outboxes, since another relay may run it for other ones. A checksum keeps
+    /// the row small.
     fn due_plugins(&self) -> Vec<String> {
-        let mut outboxes: BTreeMap<&str, BTreeSet<Option<&str>>> = BTreeMap::new();
+        let mut outboxes: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         for ((_, plugin), demand) in &self.demand {
-            outboxes.entry(plugin).or_default().insert(demand.outbox_name.as_deref());
+            outboxes.entry(plugin).or_default().insert(demand.outbox_name.as_deref().unwrap_or_default());
         }
-        let hasher = BuildHasherDefault::<DefaultHasher>::default();
-        outboxes.iter().map(|(plugin, names)| format!("{plugin}@{:x}", hasher.hash_one(names))).collect()
+        let checksum_of = |names: BTreeSet<&str>| checksum(Vec::from_iter(names).join("\n").as_bytes());
+        outboxes.into_iter().map(|(plugin, names)| format!("{plugin}@{:x}", checksum_of(names))).collect()
     }
 
     /// Gives up slots before the row is written, since another relay may take them at once.

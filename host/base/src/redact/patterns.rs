@@ -65,10 +65,15 @@ pub(super) fn urls(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the values of JSON fields and XML elements that hold credentials, such as an OAuth response's `access_token`. The text
-/// may be truncated. A value with spaces is a sentence about the field, as in a validation error, unless it is a key in PEM.
+/// may be truncated.
+pub(super) fn all_credential_fields(text: &str) -> impl Iterator<Item = &str> {
+    json_credentials(text).chain(xml_credentials(text)).map(without_scheme)
+}
+
+/// The same for a text that may be a validation error. There, a value with spaces is a sentence about the field, unless it is a
+/// key in PEM.
 pub(super) fn credential_fields(text: &str) -> impl Iterator<Item = &str> {
-    let values = json_credentials(text).chain(xml_credentials(text)).map(without_scheme);
-    values.filter(|value| !value.contains(' ') || value.starts_with("-----BEGIN"))
+    all_credential_fields(text).filter(|value| !value.contains(' ') || value.starts_with("-----BEGIN"))
 }
 
 /// The JSON may be inside a string of other JSON, where its quotes are escaped.

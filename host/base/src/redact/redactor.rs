@@ -78,6 +78,13 @@ impl Redactor {
         self.0.lock().watch(patterns::credential_fields(&text).chain(patterns::jwt_signatures(&text)));
     }
 
+    /// The same for a successful response, in which a password may have spaces.
+    #[doc(hidden)]
+    pub fn watch_successful_response(&self, body: &[u8]) {
+        let text = String::from_utf8_lossy(&body[..body.len().min(RESPONSE_BYTES_MAX)]);
+        self.0.lock().watch(patterns::all_credential_fields(&text).chain(patterns::jwt_signatures(&text)));
+    }
+
     /// Also redacts what a body or a header gives away by its own form: fields such as `password`, and tokens.
     #[doc(hidden)]
     pub fn redact_content(&self, text: &str) -> String {

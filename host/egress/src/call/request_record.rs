@@ -108,12 +108,16 @@ impl Record {
 
     /// Takes the next bytes of the response.
     pub(crate) fn keep(&self, data: &[u8]) {
+        let watch = match self.end.get() {
+            Some((Ok(Some(status)), _)) if status.is_success() => Redactor::watch_successful_response,
+            _ => Redactor::watch_response,
+        };
         let mut response = self.response.lock();
         if response.start.is_empty() {
-            self.redactor.watch_response(data);
+            watch(&self.redactor, data);
         } else if response.start.len() < EXCERPT_BYTES_MAX {
             // A token may span two chunks.
-            self.redactor.watch_response(&[&response.start, data].concat());
+            watch(&self.redactor, &[&response.start, data].concat());
         }
         response.push(data, if self.details.is_some() { BODY_BYTES_MAX } else { FAILED_BYTES_MAX });
     }
@@ -238,5 +242,22 @@ impl Lines {
             lines.insert(record.url.clone(), (record.method.clone(), line.clone()));
         }
         line
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fetched_password_may_have_spaces_and_a_validation_error_stays_readable() {
+        let shown = [StatusCode::OK, StatusCode::UNPROCESSABLE_ENTITY].map(|status| {
+            let record = Record::new(&Method::GET, "https://a.example", &Redactor::default(), None);
+            record.keep_head(status, &HeaderMap::new());
+            record.keep(br#"{"password":"must be longer"}"#);
+            record.redactor.redact("login: must be longer")
+        });
+
+        assert_eq!(shown, ["login: [secret]", "login: must be longer"]);
     }
 }

@@ -446,8 +446,11 @@ async fn decoy(url: &str) {
     sqlx::raw_sql(sql).execute(&mut connection).await.expect("create the decoys");
 }
 
+/// Tests share the server and the cores, which can make a statement on a large table several times slower. Those that are about
+/// the statement timeout set their own.
 fn options() -> StoreOptions {
-    StoreOptions { on_delivered: OnDelivered::Keep, ..StoreOptions::default() }
+    let statement_timeout = Duration::from_secs(60);
+    StoreOptions { on_delivered: OnDelivered::Keep, statement_timeout, ..StoreOptions::default() }
 }
 
 pub fn lane(topic: &str, slots: u32) -> Lane {

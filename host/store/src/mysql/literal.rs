@@ -49,6 +49,10 @@ impl Sql {
     pub(super) fn any(conditions: impl Iterator<Item = Sql>) -> Self {
         Sql(conditions.fold("false".into(), |any, condition| any + " or " + &condition.0))
     }
+
+    pub(super) fn union_all(queries: impl Iterator<Item = Sql>) -> Self {
+        Sql(Vec::from_iter(queries.map(|query| query.0)).join(" union all "))
+    }
 }
 
 impl std::fmt::Display for Sql {

@@ -37,7 +37,7 @@ crate::statement::statements! {
     lock let_go hold write_turns forget_keys
     depth unorder unorder_keys
     span phases undelivered choose discard finished purge oldest_snapshot
-    free_dedup_keys publish_copy publish_draft save saved may_insert
+    new_copy copy_dedup_key free_dedup_keys publish_copies publish_draft save saved may_insert
     scan scope matches has_header contains add_tallies
     old_replacements
     sleepers lock_sleepers held_first_attempts

@@ -219,6 +219,8 @@ impl Registry {
             policy: self.fan_out_policy.clone(),
             limits: PluginLimits {
                 concurrency: self.default_concurrency.max(1),
+                // Calls that look up endpoints share a statement, so their number bounds what one round trip achieves.
+                scaling: Some(Scaling { deadline: Duration::MAX, instance_bytes: 0 }),
                 pacing: Some(false),
                 ..PluginLimits::default()
             },

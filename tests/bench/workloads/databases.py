@@ -96,6 +96,18 @@ class Postgres:
             vacuum analyze outbox;
             checkpoint""")
 
+    def hold_snapshot(self, stack: ExitStack) -> None:
+        """Keeps every row version visible until the stack is closed, as a long report or a dump does."""
+        command = [
+            f"{self.programs}/psql",
+            "-Xq",
+            self.url(self.port),
+            "-c",
+            "begin isolation level repeatable read; select",
+            "-f-",
+        ]
+        stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL))
+
     def work(self) -> tuple[float, float]:
         """Returns the statements and the bytes of WAL so far."""
         statements, wal = self.sql("select sum(calls), pg_current_wal_lsn() - '0/0' from pg_stat_statements").split("|")
@@ -147,11 +159,11 @@ class Sqlite:
         return f"sqlite:{self.path}"
 
     def fill(self, count: int, key: str) -> None:
-        with closing(sqlite3.connect(self.path)) as connection:
-            connection.executescript(f"""
-                delete from outbox;
-                delete from outbox_keys;
-                with recursive numbers (i) as (select 1 union all select i + 1 from numbers where i < {count})
-                insert into outbox (topic, key, payload)
-                select 'orders', k, '{PAYLOAD[0]}' || k || '{PAYLOAD[1]}' || i || '{PAYLOAD[2]}'
-                from (select i, 'k' || ({key}) as k from numbers);""")
+        # One statement per message, as from an application. The messages of a single one would have the same time and random IDs.
+        insert = f"""
+            insert into outbox (topic, key, payload)
+            select 'orders', k, '{PAYLOAD[0]}' || k || '{PAYLOAD[1]}' || i || '{PAYLOAD[2]}'
+            from (select i, 'k' || ({key}) as k from (select ? as i))"""
+        with closing(sqlite3.connect(self.path)) as connection, connection:
+            connection.executescript("delete from outbox; delete from outbox_keys")
+            connection.executemany(insert, ((i,) for i in range(1, count + 1)))

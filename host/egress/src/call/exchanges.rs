@@ -20,6 +20,9 @@ pub struct Exchanges {
     sends: Mutex<Vec<BrokerSend>>,
 }
 
+/// The released type has this trait, which its shared records would take away.
+impl std::panic::UnwindSafe for Exchanges {}
+
 /// A plugin's request and its response.
 #[derive(Clone, Debug, Serialize)]
 pub struct Exchange {

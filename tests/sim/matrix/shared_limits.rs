@@ -187,9 +187,7 @@ fn a_backlog_uses_its_limit_and_never_exceeds_it() {
             vendor.check(&[&target], &what)
         });
         println!("{what}: {used:.2}");
-        // A relay that gets only a slot or two of such a limit can't use all the start times that it takes.
-        let is_spread_thin = limit.rate.is_some() && limit.concurrency.is_some() && cell.relays == 5;
-        underused.extend((used < if is_spread_thin { 0.7 } else { 0.85 }).then_some(what));
+        underused.extend((used < 0.85).then_some(what));
     }
     assert!(underused.is_empty(), "{underused:#?}");
 }

@@ -24,6 +24,7 @@ const MS: Duration = Duration::from_millis(1);
 struct Plugin {
     concurrency: usize,
     rate: Option<Rate>,
+    call: Duration,
     /// The key, the ID and the start of each call.
     calls: Arc<Mutex<Vec<(String, MessageId, Instant)>>>,
 }
@@ -53,7 +54,7 @@ impl Handler for Plugin {
     async fn handle(&self, claim: &Arc<Claim>, _: CallControl) -> Handled {
         let key = claim.message.key.clone().expect("a key");
         self.calls.lock().unwrap().push((key, claim.message.id, Instant::now()));
-        sleep(MS).await;
+        sleep(self.call).await;
         Handled::new(Outcome::Success)
     }
 }
@@ -68,7 +69,7 @@ impl Outbox {
     fn with_backlog(keys: usize, per_key: usize) -> Outbox {
         let database = Arc::new(Database::default());
         database.latency_ms.store(1, Relaxed);
-        let plugin = Plugin { concurrency: 16, rate: None, calls: Arc::default() };
+        let plugin = Plugin { concurrency: 16, rate: None, call: MS, calls: Arc::default() };
         let mut outbox = Outbox { database, plugin, published: HashMap::new() };
         (0..keys * per_key).for_each(|n| outbox.publish(&(n % keys).to_string()));
         outbox
@@ -108,14 +109,18 @@ impl Outbox {
 
 #[tokio::test(start_paused = true)]
 async fn a_busy_key_takes_about_one_statement_per_message() {
-    for (keys, relays, statements_max) in [(1, 1, 1.25), (10, 1, 0.3), (1, 3, 1.4)] {
-        let outbox = Outbox::with_backlog(keys, 200);
+    for (keys, relays, call, statements_max) in
+        [(1, 1, MS, 1.1), (10, 1, MS, 0.25), (1, 3, MS, 1.3), (1, 1, 30 * MS, 1.7)]
+    {
+        let mut outbox = Outbox::with_backlog(keys, 200);
+        outbox.plugin.call = call;
         (0..relays).for_each(|_| outbox.start_relay());
 
-        outbox.assert_each_arrives_once_in_order(200 * 5 * MS).await;
+        outbox.assert_each_arrives_once_in_order(200 * (call + 4 * MS)).await;
 
         let per_message = outbox.database.statements.load(Relaxed) as f64 / outbox.calls() as f64;
-        assert!(per_message <= statements_max, "{keys} keys, {relays} relays: {per_message} statements per message");
+        println!("{keys} keys, {relays} relays, calls of {call:?}: {per_message} statements per message");
+        assert!(per_message <= statements_max);
     }
 }
 

@@ -174,6 +174,10 @@ impl<M> Capacity<M> {
             let shared = plugin.limits.shared.as_ref().and_then(|name| self.shared.get_mut(name));
             shared.zip(slot.shared_start.clone()).into_iter().for_each(|(shared, start)| shared.refund(start));
         }
+        // The settle of such a result claims its key's next message, or else wakes the outbox.
+        let needs_no_claim = slot.facts.is_head
+            && matches!(finished, Finished::Called(CallEnd::Success))
+            && plugin.outboxes.of(slot.facts.outbox).is_drained(now);
         if let Finished::HeldBack(message, pace) = finished {
             let queued = Queued { message, facts: slot.facts, since: now };
             let overflow = match plugin.batch_load() {
@@ -184,7 +188,7 @@ impl<M> Capacity<M> {
         }
         if plugin.has_room(now) {
             self.wake_waiting(None, now);
-            self.to_wake.push(slot.facts.outbox);
+            self.to_wake.extend((!needs_no_claim).then_some(slot.facts.outbox));
         }
     }
 

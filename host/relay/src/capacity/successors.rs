@@ -7,9 +7,17 @@ use std::time::{Duration, Instant};
 
 use super::accounts::Capacity;
 use super::message::OutboxId;
+use super::outboxes::OutboxAccount;
 
 /// How long after such a claim a settle may claim successors.
 const DRAINED_FOR: Duration = Duration::from_millis(250);
+
+impl OutboxAccount {
+    /// Returns whether a recent claim has left no due message waiting for a slot.
+    pub(super) fn is_drained(self, now: Instant) -> bool {
+        self.drained_at.is_some_and(|at| now < at + DRAINED_FOR)
+    }
+}
 
 impl<M> Capacity<M> {
     /// Ends the reservation of a claim whose messages are queued, and notes the plugins that it has drained.
@@ -30,7 +38,6 @@ impl<M> Capacity<M> {
         let Some(plugin) = self.plugins.get_mut(name) else { return false };
 
         let account = plugin.outboxes.of(outbox);
-        let is_drained = account.drained_at.is_some_and(|at| now < at + DRAINED_FOR);
         let has_waiting = plugin.outboxes.others_in_line(outbox) > 0 || !plugin.held_back.is_empty();
         // Only a claim takes start times, or fills a batch.
         let needs_claim =
@@ -38,6 +45,6 @@ impl<M> Capacity<M> {
         // The outbox's own claim in flight has reserved all that was free, and is expected to find little.
         let messages = plugin.messages() - account.reserved + count;
         let has_room = messages <= plugin.slots() + plugin.prefetch_max(now) && plugin.calls_for(messages) <= calls_max;
-        is_drained && has_room && !has_waiting && !needs_claim
+        account.is_drained(now) && has_room && !has_waiting && !needs_claim
     }
 }

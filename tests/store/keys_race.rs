@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use outboxd_core::{Claim, Lane, MessageId, OnDead, Order, Transition};
+use outboxd_core::{Claim, Lane, MessageId, OnDead, Order, State, Transition};
 use outboxd_store::{Changed, KeyFilter, KeyState, Selection, Store, StoreError, StoreOptions};
-use sqlx::PgConnection;
+use sqlx::{AssertSqlSafe, PgConnection};
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
@@ -281,4 +281,31 @@ async fn a_discard_whose_asker_goes_away_does_not_block_the_key() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert_eq!(claimed, published[1..]);
+}
+
+/// The trigger acts as a settle that commits after the keys were read, and before they are written.
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn the_backlog_of_a_key_that_moves_on_meanwhile_is_held_except_for_its_new_head() {
+    let store = TestStore::postgres().await;
+    store.publish_keyed(&["a"]).await;
+    let running = ids(&store.claim_by_key(9, crate::keys::BLOCK).await)[0];
+    let backlog = store.publish_keyed(&["a", "a", "a"]).await;
+    let settle = format!(
+        "create function shop.settle() returns trigger language plpgsql as $$ begin
+            update shop.outbox set state = 'delivered' where id = '{running}';
+            update shop.outbox_keys set head = '{}' where head = '{running}';
+            return null;
+        end $$;
+        create trigger settle after insert on shop.outbox_keys execute function shop.settle()",
+        backlog[0]
+    );
+    sqlx::raw_sql(AssertSqlSafe(settle)).execute(&mut store.postgres_connection().await).await.unwrap();
+
+    let claimed = store.outbox.claim(&[Lane::new(TOPIC, 9, crate::keys::BLOCK)], LEASE, LAPSES_MAX).await.unwrap();
+
+    assert_eq!(ids(&claimed.claims), backlog[..1]);
+    assert_eq!([store.state_of(backlog[1]).await, store.state_of(backlog[2]).await], [State::Held; 2]);
+    store.settle_one(&claimed.claims[0], Transition::Delivered).await;
+    assert_eq!(ids(&store.claim_by_key(9, crate::keys::BLOCK).await), backlog[1..2]);
 }

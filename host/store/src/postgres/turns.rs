@@ -1,5 +1,5 @@
-//! Per-key slots on PostgreSQL. One statement reads the keys, and after they are arranged, another writes those that
-//! have not changed since.
+//! Per-key slots on PostgreSQL. One statement reads the keys, and after they are arranged, another writes those whose
+//! change still applies.
 //!
 //! There is no transaction, so a relay that freezes in between holds no lock. `write_turns.sql` locks keys before
 //! messages and skips locked rows, while settles lock messages first: that avoids deadlocks. The planner has no useful

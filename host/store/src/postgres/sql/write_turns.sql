@@ -4,11 +4,32 @@
 -- Keys that were written since then are left for the next call, and so are locked rows: a statement that never waits
 -- for a lock cannot be part of a deadlock. If a message that was to get its turn is locked, its key gets no head, and a
 -- later call looks again. If that lasts, the key is paused as in turns.rs.
+--
+-- Messages can be held behind any head, so that change alone applies to an ordered key as it is now. A busy key is written
+-- too often for its backlog to be held otherwise.
 with decided as materialized (
-    select *
+    select
+        coalesce(k.place, d.place) as place,
+        coalesce(k.version, d.version) as version,
+        coalesce(k.head, d.head) as head,
+        array_remove(d.held, k.head) as held,
+        d.turns,
+        d.given,
+        d.yielded,
+        d.is_over
     from jsonb_to_recordset($1::text::jsonb) as d (
         place text, version text, head uuid, turns uuid[], given uuid[], held uuid[], yielded uuid, is_over boolean
     )
+    left join lateral (
+        select k.*
+        from {table} as o
+        cross join lateral (select l.ctid::text as place, l.xmin::text as version, l.head, l.turns {key_of}) as k
+        where d.head is not null
+            and d.turns = '{}'
+            and d.given = '{}'
+            and o.id = d.held[1]
+        limit 1
+    ) as k on k.head is not null and k.turns = '{}'
 ),
 locked as materialized (
     select k.place, k.was_free, k.free_at, k.cause, d.head, d.turns, d.given, d.held, d.is_over

@@ -45,6 +45,7 @@ struct Entry {
     relay: u64,
     slots: usize,
     wanted_slots: usize,
+    /// Whether it waits for its turn at start times.
     wants_starts: bool,
     /// When it last got start times.
     served_us: i64,
@@ -104,8 +105,9 @@ impl Ledger {
         });
         let own = &mut self.relays[index];
         own.slots = slots.min(wanted.slots).max(wanted.running);
-        own.wants_starts = wanted.starts > 0 && (slots > wanted.running || (slots > 0 && wanted.is_moving));
-        let starts = limit.rate.map(|rate| self.take_starts(index, rate, wanted.starts, now_us));
+        let can_start = wanted.starts > 0 && (slots > wanted.running || (slots > 0 && wanted.is_moving));
+        self.relays[index].wants_starts = can_start && !self.has_leftover_slots(index, now_us);
+        let starts = limit.rate.filter(|_| can_start).map(|rate| self.take_starts(index, rate, wanted.starts, now_us));
         Share { slots, starts: starts.unwrap_or_default() }
     }
 
@@ -133,6 +135,16 @@ impl Ledger {
         left.min(self.relays[index].wanted_slots)
     }
 
+    /// Returns whether a relay has only the few slots that another with the same plugins has left. It gets no turn for start times
+    /// then, since most of them would lapse.
+    fn has_leftover_slots(&self, index: usize, now_us: i64) -> bool {
+        let own = &self.relays[index];
+        let goes_first = |other: &Entry| {
+            other.plugins == own.plugins && other.slots > own.slots && other.wants_starts && !other.is_silent(now_us)
+        };
+        own.slots < own.wanted_slots && self.others(index).any(goes_first)
+    }
+
     /// Returns whether a relay gets no slot, although no relay with one does its work.
     fn is_starved(&self, index: usize, concurrency: usize, now_us: i64) -> bool {
         let own = &self.relays[index];
@@ -152,7 +164,7 @@ impl Ledger {
         let own = &self.relays[index];
         let waits_longer =
             |other: &Entry| other.wants_starts && !other.is_silent(now_us) && other.served_us < own.served_us;
-        if !own.wants_starts || (first_in_us > LAST_CALL_US && self.others(index).any(waits_longer)) {
+        if first_in_us > LAST_CALL_US && (!own.wants_starts || self.others(index).any(waits_longer)) {
             return Vec::new();
         }
         let starts = Vec::from_iter((first_in_us..HORIZON_US).step_by(interval_us as usize).take(wanted));

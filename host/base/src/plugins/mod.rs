@@ -15,7 +15,9 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use self::pacing::{CallPacing, Paced};
-pub use self::types::{CheckpointError, Checkpoints, Handled, PluginConcurrency, Scaling};
+// cargo-semver-checks considers a trait sealed if a hidden module exports it too.
+use self::types::Checkpoints;
+pub use self::types::{CheckpointError, Handled, PluginConcurrency, Scaling};
 use crate::endpoints::{Endpoints, Recipient};
 use crate::schedule::Schedule;
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use outboxd_base::endpoints::Recipient;
+use outboxd_base::handler::Checkpoints;
+use outboxd_base::plugins::CallControl;
 use outboxd_base::plugins::pacing::CallPacing;
-use outboxd_base::plugins::{CallControl, Checkpoints};
 use outboxd_base::redact::Redactor;
 use outboxd_core::{Claim, Lineage, Message, Subscription, TopicPattern};
 use outboxd_egress::{CallEgress, Gateway, SendIds, SentKeys};

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use outboxd_base::exact_json::ExactJson;
-use outboxd_base::plugins::{CallControl, CheckpointError, Checkpoints};
+use outboxd_base::handler::Checkpoints;
+use outboxd_base::plugins::{CallControl, CheckpointError};
 use outboxd_core::{Checkpoint, Draft, safe_text};
 use serde::Deserialize;
 use serde_json::Value;

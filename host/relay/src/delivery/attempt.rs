@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_base::endpoints::Endpoints;
+use outboxd_base::handler::Checkpoints as _;
 use outboxd_base::plugins::pacing::{CallPacing, Paced};
-use outboxd_base::plugins::{BatchGate, CallControl, CallResult, Checkpoints as _, Handled, Plugins, Route};
+use outboxd_base::plugins::{BatchGate, CallControl, CallResult, Handled, Plugins, Route};
 use outboxd_core::concurrency::CallEnd;
 use outboxd_core::failure::{Carryover, Conclusion, Dependency, Ended, HELD_BACK, Outages, Previous};
 use outboxd_core::{

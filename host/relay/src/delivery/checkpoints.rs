@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use outboxd_base::plugins::{CheckpointError, Checkpoints};
+use outboxd_base::handler::Checkpoints;
+use outboxd_base::plugins::CheckpointError;
 use outboxd_core::{Checkpoint, Held, LeaseStatus, MessageId};
 use outboxd_store::StoreError;
 use outboxd_store::delivery::DeliveryStore;

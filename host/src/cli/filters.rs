@@ -6,7 +6,7 @@ use outboxd_admin::operations::find;
 use outboxd_core::MessageId;
 use outboxd_store::OutboxAdmin;
 
-const HEADING: &str = "Filters (a message must match all)";
+pub(super) const HEADING: &str = "Filters (a message must match all)";
 
 #[derive(Clone, Debug, Args)]
 #[group(id = "filters")]

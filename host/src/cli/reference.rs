@@ -60,7 +60,7 @@ fn row(arg: &Arg) -> String {
 
 /// The message filters are the same for every command that takes them, so they get a section of their own.
 fn is_filter(arg: &Arg) -> bool {
-    arg.get_help_heading().is_some_and(|heading| heading.starts_with("Filters"))
+    arg.get_help_heading() == Some(super::filters::HEADING)
 }
 
 fn section(path: &str, command: &Command) -> String {

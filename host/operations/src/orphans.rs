@@ -48,7 +48,8 @@ impl Orphans {
             Some(name) => format!("fix the plugin {name:?}, which then delivers the topics that it subscribes to"),
             // A JSON string is a TOML string too.
             None => format!(
-                "add {} to topics = [...] in the manifest of the plugin that should get them, for example the renamed one",
+                "add {} to topics = [...] in the manifest of the plugin that should get them, for example the renamed one \
+                 (newer copies of an ordered key can overtake them)",
                 serde_json::Value::from(self.topic.as_str())
             ),
         }

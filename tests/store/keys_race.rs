@@ -283,17 +283,18 @@ async fn a_discard_whose_asker_goes_away_does_not_block_the_key() {
     assert_eq!(claimed, published[1..]);
 }
 
-/// The trigger acts as a settle that commits after the keys were read, and before they are written.
+/// The trigger acts as two settles that commit after the keys were read, and before they are written.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn the_backlog_of_a_key_that_moves_on_meanwhile_is_held_except_for_its_new_head() {
     let store = TestStore::postgres().await;
     store.publish_keyed(&["a"]).await;
     let running = ids(&store.claim_by_key(9, crate::keys::BLOCK).await)[0];
+    let deleted = store.publish_keyed(&["a"]).await[0];
     let backlog = store.publish_keyed(&["a", "a", "a"]).await;
     let settle = format!(
         "create function shop.settle() returns trigger language plpgsql as $$ begin
-            update shop.outbox set state = 'delivered' where id = '{running}';
+            delete from shop.outbox where id in ('{running}', '{deleted}');
             update shop.outbox_keys set head = '{}' where head = '{running}';
             return null;
         end $$;

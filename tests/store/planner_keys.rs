@@ -307,6 +307,40 @@ async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
     }
 }
 
+/// The plan is made for empty tables, as above.
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn holding_the_backlogs_of_some_keys_reads_no_others() {
+    let store = TestStore::postgres().await;
+    let mut connection = store.postgres_connection().await;
+    plan_as_a_relay(&mut connection).await;
+    prepare(&mut connection, "write_turns (text)", WRITE_TURNS).await;
+    Cost::of(&mut connection, "execute write_turns ('[]')").await;
+    let fill = format!(
+        "begin;
+         set local session_replication_role = replica;
+         insert into outbox (topic, key, payload) select 'busy', 'key' || n / 10, '{{}}' from generate_series(0, {}) n;
+         insert into outbox_keys (topic, key, head) select distinct on (key) topic, key, id from outbox order by key, seq;
+         commit",
+        rows()
+    );
+    store.execute(&fill).await.expect("fill the tables");
+    let changes = "select json_agg(k)::text from (
+             select '(0,1)' as place, '' as version, k.head, k.turns, k.turns as given, false as is_over,
+                 array(select m.id from shop.outbox as m where m.key = k.key and m.id <> k.head) as held
+             from shop.outbox_keys as k
+             order by k.key
+             limit 10
+         ) as k";
+    let changes: String = sqlx::query_scalar(changes).fetch_one(&mut connection).await.unwrap();
+
+    let (cost, plan) = Cost::of(&mut connection, &format!("execute write_turns ('{changes}')")).await;
+
+    // Each of the 90 messages is read to lock it and to change it.
+    cost.assert_reads_at_most(200.0, &plan);
+    assert!((10.0..=30.0).contains(&cost.keys_read), "{cost:?}\n{plan:#}");
+}
+
 /// Each message of a busy key leaves two old versions of the key's row, which an open snapshot keeps.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]

@@ -152,6 +152,22 @@ fn backlog(call: f64, messages: usize) -> Cell {
     Cell { call, messages, ..Cell::of("unlimited") }
 }
 
+/// Delivers a backlog, and returns how much of the limit that used.
+fn drain(limit: SharedLimit, cell: Cell) -> f64 {
+    let what = format!("{limit:?} {cell}");
+    let used = simulate(async {
+        let vendor = Vendor::new(limit);
+        let target = vendor.publish("shop", cell);
+        for process in Vec::from_iter((0..cell.relays).map(|_| vendor.start(vec![joined("shop", &target)], true))) {
+            process.task.await.unwrap();
+        }
+        assert_eq!(target.state().lateness.len(), cell.messages, "{what}");
+        vendor.check(&[&target], &what)
+    });
+    println!("{what}: {used:.2}");
+    used
+}
+
 /// An ordinary run takes every eleventh combination, and one with `OUTBOXD_MATRIX` all of them.
 #[test]
 fn a_backlog_uses_its_limit_and_never_exceeds_it() {
@@ -176,20 +192,20 @@ fn a_backlog_uses_its_limit_and_never_exceeds_it() {
             }
             cell = Cell { messages: cell.messages * BATCH, slots: Some(16), ..cell };
         }
-        let what = format!("{limit:?} {cell}");
-        let used = simulate(async {
-            let vendor = Vendor::new(limit);
-            let target = vendor.publish("shop", cell);
-            for process in Vec::from_iter((0..cell.relays).map(|_| vendor.start(vec![joined("shop", &target)], true))) {
-                process.task.await.unwrap();
-            }
-            assert_eq!(target.state().lateness.len(), cell.messages, "{what}");
-            vendor.check(&[&target], &what)
-        });
-        println!("{what}: {used:.2}");
-        underused.extend((used < 0.85).then_some(what));
+        underused.extend((drain(limit, cell) < 0.85).then(|| format!("{limit:?} {cell}")));
     }
     assert!(underused.is_empty(), "{underused:#?}");
+}
+
+#[test]
+fn a_rate_is_used_although_some_relays_have_few_of_the_slots() {
+    for (relays, slots, call) in [(5, None, 0.1), (2, Some(6), 0.2), (3, Some(6), 0.2), (3, Some(4), 0.25)] {
+        let cell = Cell { relays, slots, ..backlog(call, 400) };
+
+        let used = drain(limit(40.0, 10), cell);
+
+        assert!(used >= 0.85, "{cell}: {used}");
+    }
 }
 
 #[test]

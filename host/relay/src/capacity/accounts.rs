@@ -174,10 +174,12 @@ impl<M> Capacity<M> {
             let shared = plugin.limits.shared.as_ref().and_then(|name| self.shared.get_mut(name));
             shared.zip(slot.shared_start.clone()).into_iter().for_each(|(shared, start)| shared.refund(start));
         }
-        // The settle of such a result claims its key's next message, or else wakes the outbox.
-        let needs_no_claim = slot.facts.is_head
+        // The settle of such a result claims its key's next message, or else wakes the outbox. Other retries may be waiting for
+        // the slot of a retry.
+        let needs_no_claim = slot.facts.may_have_successor
+            && !slot.facts.is_retry
             && matches!(finished, Finished::Called(CallEnd::Success))
-            && plugin.outboxes.of(slot.facts.outbox).is_drained(now);
+            && plugin.allows_successors(slot.facts.outbox, now);
         if let Finished::HeldBack(message, pace) = finished {
             let queued = Queued { message, facts: slot.facts, since: now };
             let overflow = match plugin.batch_load() {

@@ -26,8 +26,8 @@ pub struct Facts {
     pub has_lost_lease: bool,
     /// It has already waited for its destination in the table.
     pub was_held_back: bool,
-    /// It is the head of an ordered key's queue.
-    pub is_head: bool,
+    /// Its settle may claim its key's next message.
+    pub may_have_successor: bool,
     /// Set if it is a copy for a customer endpoint.
     pub endpoint: Option<EndpointStanding>,
 }

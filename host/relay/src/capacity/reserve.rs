@@ -188,8 +188,12 @@ impl<M> Capacity<M> {
                 plan.wanted.push(name.clone());
             }
             if room.all() == 0 {
+                // Any plugin's successor would take a slot of the relay that these messages wait for.
+                let waits_for_relay = account == Account::Relay;
                 plugin.refused = Some((now, account));
-                plugin.outboxes.change(outbox, |account| account.drained_at = None);
+                for (_, plugin) in self.plugins.iter_mut().filter(|(other, _)| waits_for_relay || **other == name) {
+                    plugin.outboxes.change(outbox, |account| account.drained_at = None);
+                }
                 continue;
             }
             free.idle = free.idle.saturating_sub(plugin.calls_for(messages + room.idle) - plugin.calls_for(messages));

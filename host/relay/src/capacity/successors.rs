@@ -7,15 +7,19 @@ use std::time::{Duration, Instant};
 
 use super::accounts::Capacity;
 use super::message::OutboxId;
-use super::outboxes::OutboxAccount;
+use super::plugin::PluginAccount;
 
 /// How long after such a claim a settle may claim successors.
 const DRAINED_FOR: Duration = Duration::from_millis(250);
 
-impl OutboxAccount {
-    /// Returns whether a recent claim has left no due message waiting for a slot.
-    pub(super) fn is_drained(self, now: Instant) -> bool {
-        self.drained_at.is_some_and(|at| now < at + DRAINED_FOR)
+impl<M> PluginAccount<M> {
+    /// Returns whether successors would pass no message that waits for this plugin.
+    pub(super) fn allows_successors(&self, outbox: OutboxId, now: Instant) -> bool {
+        let is_drained = self.outboxes.of(outbox).drained_at.is_some_and(|at| now < at + DRAINED_FOR);
+        let has_waiting = self.outboxes.others_in_line(outbox) > 0 || !self.held_back.is_empty();
+        // Only a claim takes start times, or fills a batch.
+        let needs_claim = self.limits.rate.is_some() || self.limits.shared.is_some() || self.limits.batch.is_some();
+        is_drained && !has_waiting && !needs_claim
     }
 }
 
@@ -37,14 +41,9 @@ impl<M> Capacity<M> {
         let calls_max = self.calls_max.saturating_sub(used + self.plugin_count.saturating_sub(busy_plugins));
         let Some(plugin) = self.plugins.get_mut(name) else { return false };
 
-        let account = plugin.outboxes.of(outbox);
-        let has_waiting = plugin.outboxes.others_in_line(outbox) > 0 || !plugin.held_back.is_empty();
-        // Only a claim takes start times, or fills a batch.
-        let needs_claim =
-            plugin.limits.rate.is_some() || plugin.limits.shared.is_some() || plugin.limits.batch.is_some();
         // The outbox's own claim in flight has reserved all that was free, and is expected to find little.
-        let messages = plugin.messages() - account.reserved + count;
+        let messages = plugin.messages() - plugin.outboxes.of(outbox).reserved + count;
         let has_room = messages <= plugin.slots() + plugin.prefetch_max(now) && plugin.calls_for(messages) <= calls_max;
-        account.is_drained(now) && has_room && !has_waiting && !needs_claim
+        has_room && plugin.allows_successors(outbox, now)
     }
 }

@@ -67,6 +67,34 @@ impl Relay {
 }
 
 #[test]
+fn a_call_whose_settle_claims_a_successor_wakes_the_outbox_only_if_others_may_wait() {
+    let wakes = |is_retry, end, meanwhile: fn(&mut Relay)| {
+        let mut relay = Relay::new(3, 2, 16);
+        relay.add("other", 1, false);
+        let topics = vec![("a".into(), Order::None)];
+        let demand = Demand { plugin: "shop".into(), limits: relay.limits.clone(), topics };
+        relay.capacity.reserve(0, None, vec![demand], usize::MAX, Reach::Prefetch, relay.now);
+        relay.add("shop", 1, is_retry);
+        relay.capacity.end_claim(0, relay.now);
+        meanwhile(&mut relay);
+        relay.running.swap(0, 1);
+        relay.running[0].slot.facts.may_have_successor = true;
+        relay.finish(Finished::Called(end));
+        !relay.capacity.to_wake.is_empty()
+    };
+    let fill_relay = |relay: &mut Relay| {
+        relay.add("other", 1, false);
+        assert_eq!(relay.claimable("other"), 0);
+    };
+
+    assert!(!wakes(false, CallEnd::Success, |_| {}));
+    assert!(wakes(true, CallEnd::Success, |_| {}), "a retry");
+    assert!(wakes(false, CallEnd::Other, |_| {}), "a failure");
+    assert!(wakes(false, CallEnd::Success, |relay| relay.now += 250 * MS), "the last claim is old");
+    assert!(wakes(false, CallEnd::Success, fill_relay), "another plugin waits for the relay's slots");
+}
+
+#[test]
 fn a_plugins_slots_are_split_among_its_due_topics_oldest_first() {
     let grant = Relay::new(64, 1, 16).plan("shop", Reach::Prefetch).grants.remove(0);
 

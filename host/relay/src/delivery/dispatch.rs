@@ -9,7 +9,7 @@ use std::sync::Arc;
 use outboxd_base::plugins::Route;
 use outboxd_core::failure::Previous;
 use outboxd_core::{
-    Admission, Claim, CopyTopic, EndpointStanding, Order, Outcome, Reason, RetryPolicy, Settlement, Transition,
+    Admission, Claim, CopyTopic, EndpointStanding, Outcome, Reason, RetryPolicy, Settlement, Transition,
 };
 use outboxd_store::delivery::Notes;
 use tokio::sync::OwnedSemaphorePermit;
@@ -103,7 +103,7 @@ impl Attempts {
                         + u32::from(message.previous.carryover.throttled),
                     has_lost_lease: message.claim.lapses > 0,
                     was_held_back: message.previous.carryover.held_back,
-                    is_head: matches!(message.claim.order, Order::ByKey { .. }) && message.claim.message.key.is_some(),
+                    may_have_successor: self.may_have_successor(&message.claim),
                     endpoint: CopyTopic::is_for_endpoints(&message.claim.message.topic)
                         .then(|| EndpointStanding::after(message.claim.key_failures)),
                 };

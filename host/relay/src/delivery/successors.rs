@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_core::{Admission, Lane, Settlement};
+use outboxd_core::{Admission, Claim, Lane, Order, Settlement};
 use outboxd_store::delivery::Successors;
 use tokio::time::Instant;
 
@@ -15,8 +15,7 @@ impl Attempts {
     pub fn successor_claim(self: Arc<Self>, results: &[Settlement], lease: Duration) -> Option<SuccessorClaim> {
         let mut lanes = Successors::possible(results);
         lanes.retain(|lane| self.admits_successors(lane));
-        // With a limit of one lease expiry, every message is a crash suspect.
-        if lanes.is_empty() || self.max_lapses <= 1 {
+        if lanes.is_empty() || self.suspects_all() {
             return None;
         }
         // It is taken first, so that a shutdown either is seen here or waits for the successors.
@@ -38,6 +37,15 @@ impl Attempts {
             }
         };
         Some(SuccessorClaim { successors: Successors::new(lanes, lease), start: Box::new(start) })
+    }
+
+    pub fn may_have_successor(&self, claim: &Claim) -> bool {
+        matches!(claim.order, Order::ByKey { .. }) && claim.message.key.is_some() && !self.suspects_all()
+    }
+
+    /// With a limit of one lease expiry, every message is a crash suspect.
+    fn suspects_all(&self) -> bool {
+        self.max_lapses <= 1
     }
 
     fn admits_successors(&self, lane: &Lane) -> bool {

@@ -6,7 +6,7 @@
 -- later call looks again. If that lasts, the key is paused as in turns.rs.
 --
 -- Messages can be held behind any head, so that change alone applies to an ordered key as it is now. A busy key is written
--- too often for its backlog to be held otherwise.
+-- too often for its backlog to be held otherwise. It is found by its last message, since the first may be deleted by now.
 with decided as materialized (
     select
         coalesce(k.place, d.place) as place,
@@ -27,15 +27,15 @@ with decided as materialized (
         where d.head is not null
             and d.turns = '{}'
             and d.given = '{}'
-            and o.id = d.held[1]
+            and o.id = d.held[cardinality(d.held)]
         limit 1
     ) as k on k.head is not null and k.turns = '{}'
 ),
 locked as materialized (
-    select k.place, k.was_free, k.free_at, k.cause, d.head, d.turns, d.given, d.held, d.is_over
+    select k.place, k.topic, k.key, k.was_free, k.free_at, k.cause, d.head, d.turns, d.given, d.held, d.is_over
     from decided as d
     cross join lateral (
-        select l.ctid as place, l.head is null as was_free, l.free_at, l.cause
+        select l.ctid as place, l.topic, l.key, l.head is null as was_free, l.free_at, l.cause
         from {keys} as l
         where l.ctid = d.place::tid
             and l.xmin::text = d.version
@@ -52,13 +52,21 @@ given as materialized (
         and m.state not in ('delivered', 'dead')
     for update skip locked
 ),
+-- A producer may have cancelled a message, and used its ID for another key.
 behind as materialized (
     select m.id
-    from {table} as m
-    where m.id = any (array(select unnest(l.held) from locked as l))
-        and m.state not in ('held', 'delivered', 'dead')
-        and m.available_at <= now()
-    for update skip locked
+    from locked as l
+    cross join lateral (
+        select m.id
+        from {table} as m
+        where m.id = any (l.held)
+            and m.topic || '' = l.topic
+            and m.key || '' = l.key
+            and m.state not in ('held', 'delivered', 'dead')
+            and m.available_at <= now()
+        for update skip locked
+    ) as m
+    where l.held <> '{}'
 ),
 -- A message that gets its turn is due from now, so keys take turns with each other.
 made_pending as (

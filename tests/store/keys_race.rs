@@ -44,9 +44,14 @@ impl Race {
         &self.keys[name]
     }
 
-    /// Publishes until the time is over.
+    /// Publishes until the time is over, and longer on a machine that is too slow for a race by then.
     async fn produce(&self, store: &TestStore, until: Instant) {
-        while Instant::now() < until {
+        let is_short = || self.delivered.load(Relaxed) <= 100 || self.blocked.load(Relaxed) == 0;
+        while Instant::now() < until || is_short() && Instant::now() < until + DRAINED_WITHIN {
+            if Instant::now() >= until {
+                // The relays still have to deliver all of these.
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
             let name = KEYS[fastrand::usize(..KEYS.len())];
             let mut key = self.key(name).lock().await;
             let id = store.publish_one(draft(TOPIC).key(name)).await;

@@ -110,7 +110,7 @@ impl Outbox {
 #[tokio::test(start_paused = true)]
 async fn a_busy_key_takes_about_one_statement_per_message() {
     for (keys, relays, call, statements_max) in
-        [(1, 1, MS, 1.1), (10, 1, MS, 0.25), (1, 3, MS, 1.3), (1, 1, 30 * MS, 1.7)]
+        [(1, 1, MS, 1.1), (10, 1, MS, 0.15), (1, 3, MS, 1.2), (1, 1, 30 * MS, 1.6)]
     {
         let mut outbox = Outbox::with_backlog(keys, 200);
         outbox.plugin.call = call;

@@ -45,7 +45,6 @@ struct Entry {
     relay: u64,
     slots: usize,
     wanted_slots: usize,
-    /// Whether it waits for its turn at start times.
     wants_starts: bool,
     /// When it last got start times.
     served_us: i64,
@@ -105,9 +104,8 @@ impl Ledger {
         });
         let own = &mut self.relays[index];
         own.slots = slots.min(wanted.slots).max(wanted.running);
-        let can_start = wanted.starts > 0 && (slots > wanted.running || (slots > 0 && wanted.is_moving));
-        self.relays[index].wants_starts = can_start && !self.has_leftover_slots(index, now_us);
-        let starts = limit.rate.filter(|_| can_start).map(|rate| self.take_starts(index, rate, wanted.starts, now_us));
+        own.wants_starts = wanted.starts > 0 && (slots > wanted.running || (slots > 0 && wanted.is_moving));
+        let starts = limit.rate.map(|rate| self.take_starts(index, rate, limit.concurrency, wanted.starts, now_us));
         Share { slots, starts: starts.unwrap_or_default() }
     }
 
@@ -135,16 +133,6 @@ impl Ledger {
         left.min(self.relays[index].wanted_slots)
     }
 
-    /// Returns whether a relay has only the few slots that another with the same plugins has left. It gets no turn for start times
-    /// then, since most of them would lapse.
-    fn has_leftover_slots(&self, index: usize, now_us: i64) -> bool {
-        let own = &self.relays[index];
-        let goes_first = |other: &Entry| {
-            other.plugins == own.plugins && other.slots > own.slots && other.wants_starts && !other.is_silent(now_us)
-        };
-        own.slots < own.wanted_slots && self.others(index).any(goes_first)
-    }
-
     /// Returns whether a relay gets no slot, although no relay with one does its work.
     fn is_starved(&self, index: usize, concurrency: usize, now_us: i64) -> bool {
         let own = &self.relays[index];
@@ -156,18 +144,32 @@ impl Ledger {
             && !own.plugins.iter().all(is_served)
     }
 
-    fn take_starts(&mut self, index: usize, rate: Rate, wanted: usize, now_us: i64) -> Vec<Duration> {
+    /// Relays take turns. If slots are limited too, those with the same plugins instead split each period by their slots, since a
+    /// relay with a few of them would let most of a whole turn lapse.
+    fn take_starts(
+        &mut self,
+        index: usize,
+        rate: Rate,
+        concurrency: Option<usize>,
+        wanted: usize,
+        now_us: i64,
+    ) -> Vec<Duration> {
         // The database's clock may have been set back.
         self.last_start_us = self.last_start_us.min(now_us + HORIZON_US);
         let interval_us = microseconds(rate.interval()).max(1);
         let first_in_us = (self.last_start_us.saturating_add(interval_us).saturating_sub(now_us)).max(0);
         let own = &self.relays[index];
-        let waits_longer =
-            |other: &Entry| other.wants_starts && !other.is_silent(now_us) && other.served_us < own.served_us;
-        if first_in_us > LAST_CALL_US && (!own.wants_starts || self.others(index).any(waits_longer)) {
+        let waiting = self.others(index).filter(|other| other.wants_starts && !other.is_silent(now_us));
+        let (peers, others): (Vec<_>, Vec<_>) =
+            waiting.partition(|other| concurrency.is_some() && other.plugins == own.plugins);
+        let is_behind = others.iter().any(|other| other.served_us < own.served_us);
+        if !own.wants_starts || (first_in_us > LAST_CALL_US && is_behind) {
             return Vec::new();
         }
-        let starts = Vec::from_iter((first_in_us..HORIZON_US).step_by(interval_us as usize).take(wanted));
+        let slots = peers.iter().fold(own.slots as f64, |slots, peer| slots + peer.slots as f64);
+        let part = RENEW_EVERY.div_duration_f64(rate.interval()) * own.slots as f64 / slots;
+        let count = if peers.is_empty() { wanted } else { wanted.min(part.ceil() as usize) };
+        let starts = Vec::from_iter((first_in_us..HORIZON_US).step_by(interval_us as usize).take(count));
         if let Some(last) = starts.last() {
             self.last_start_us = now_us + last;
             self.relays[index].served_us = now_us;

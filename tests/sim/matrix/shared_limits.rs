@@ -199,7 +199,7 @@ fn a_backlog_uses_its_limit_and_never_exceeds_it() {
 
 #[test]
 fn a_rate_is_used_although_some_relays_have_few_of_the_slots() {
-    for (relays, slots, call) in [(5, None, 0.1), (2, Some(6), 0.2), (3, Some(6), 0.2), (3, Some(4), 0.25)] {
+    for (relays, slots, call) in [(5, None, 0.1), (2, Some(6), 0.2), (3, Some(4), 0.25), (5, Some(2), 0.1)] {
         let cell = Cell { relays, slots, ..backlog(call, 400) };
 
         let used = drain(limit(40.0, 10), cell);

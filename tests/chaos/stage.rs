@@ -197,11 +197,15 @@ impl Stage {
     }
 
     /// Keeps the folder of a failed run, and answers its path.
-    pub fn keep(self) -> PathBuf {
+    pub fn keep(mut self) -> PathBuf {
+        self.keep_folder()
+    }
+
+    fn keep_folder(&mut self) -> PathBuf {
         let faults: Vec<String> = self.faults.all().iter().map(ToString::to_string).collect();
         let _ = fs::write(self.path().join("faults.csv"), faults.join("\n"));
-        let Stage { dir, .. } = self;
-        dir.keep()
+        self.dir.disable_cleanup(true);
+        self.path().to_owned()
     }
 
     pub fn save_histories(&self, histories: &str) {
@@ -219,6 +223,14 @@ impl Stage {
         let of = |number| fs::read(self.path().join(format!("relay-{number}/log"))).unwrap_or_default();
         let relays = self.relays.load(Ordering::Relaxed);
         (0..relays).map(|number| String::from_utf8_lossy(&of(number)).into_owned()).collect()
+    }
+}
+
+impl Drop for Stage {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            println!("logs, histories, deliveries and faults are in {:?}", self.keep_folder());
+        }
     }
 }
 

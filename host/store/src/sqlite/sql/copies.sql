@@ -1,7 +1,4 @@
 -- The copies in a range of IDs: ?1 IDs of their originals, ?2 and ?3 least and greatest ID, ?4 most messages to examine.
 select m.id
 from (select s.id, s.headers from {table} as s where s.id between ?2 and ?3 order by s.id limit ?4) as m
--- Parsing other messages' headers would take twice their size in memory.
-where case when instr(m.headers, 'outboxd-original') > 0 and json_valid(m.headers) then
-    m.headers ->> '$."outboxd-original"' in (select value from json_each(?1))
-end
+where case when json_valid(m.headers) then m.headers ->> '$."outboxd-original"' in (select value from json_each(?1)) end

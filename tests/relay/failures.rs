@@ -1,5 +1,6 @@
 //! The failure policy end to end, with the default settings. `tests/sim/liveness` checks its times.
 
+mod cpu_overload;
 mod dead_letters;
 mod write_backs;
 

@@ -41,7 +41,8 @@ pub struct Shared {
     /// All messages of a batch call.
     pub(crate) batch: OnceLock<Arc<[Arc<Claim>]>>,
     pub(crate) pacing: OnceLock<Arc<outboxd_base::plugins::pacing::CallPacing>>,
-    /// The call's deadline, which includes time spent waiting.
+    cpu_wait: OnceLock<Arc<dyn CpuWait>>,
+    /// The call's deadline, before any extension for waiting for a CPU core.
     pub ends: Instant,
     pub deadline: Duration,
     /// Counts requests, TCP connections, and name look-ups for them.
@@ -76,6 +77,12 @@ pub struct Shared {
     pub(crate) target_status: Arc<Mutex<TargetStatus>>,
 }
 
+/// The time that a call has waited for a CPU core, which extends its deadline.
+#[doc(hidden)]
+pub trait CpuWait: Send + Sync {
+    fn waited(&self) -> Duration;
+}
+
 impl Deref for CallEgress {
     type Target = Shared;
 
@@ -100,6 +107,7 @@ impl CallEgress {
             recipient,
             batch: OnceLock::new(),
             pacing: OnceLock::new(),
+            cpu_wait: OnceLock::new(),
             ends: Instant::now() + limits.deadline,
             deadline: limits.deadline,
             requests_left: AtomicU32::new(limits.requests),
@@ -129,6 +137,17 @@ impl CallEgress {
     /// Makes this the call of a batch, so that the checks of a request consider all of its messages.
     pub fn set_batch(&self, claims: Arc<[Arc<Claim>]>) {
         self.batch.get_or_init(|| claims);
+    }
+
+    #[doc(hidden)]
+    pub fn set_cpu_wait(&self, wait: Arc<dyn CpuWait>) {
+        self.cpu_wait.get_or_init(|| wait);
+    }
+
+    /// Returns when the call times out.
+    #[doc(hidden)]
+    pub fn extended_deadline(&self) -> Instant {
+        self.ends + self.cpu_wait.get().map_or(Duration::ZERO, |wait| wait.waited())
     }
 
     /// Returns the messages of the call.

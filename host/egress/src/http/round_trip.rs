@@ -127,7 +127,7 @@ impl CallEgress {
                     Box::pin(early_response::finish_upload(&mut connection, response, download_left, waits)).await?;
             }
             if is_reusable && !connection.is_uploading() {
-                pool.put_back(destination.clone(), connection, self.ends);
+                pool.put_back(destination.clone(), connection, self.extended_deadline());
             }
             return Ok(response);
         }

@@ -32,7 +32,7 @@ impl Host for CallState {
     }
 
     fn deadline_ms(&mut self) -> wasmtime::Result<u64> {
-        let left = self.call.bounds.deadline.saturating_duration_since(Instant::now());
+        let left = self.call.bounds.extended_deadline().saturating_duration_since(Instant::now());
         Ok(u64::try_from(left.as_millis()).unwrap_or(u64::MAX))
     }
 

@@ -19,7 +19,7 @@ use wasmtime::component::Instance as Started;
 
 use super::bindings::HostSide;
 use super::bindings::outboxd::plugin::messages::{Failure, Message};
-use super::call_state::{CallBounds, CallInput, CallSetup, CallState};
+use super::call_state::{CallBounds, CallInput, CallSetup, CallState, Interrupt};
 use super::cpu::CpuMeter;
 use super::guest_code::GuestCode;
 use super::host_call::HostCall;
@@ -48,7 +48,7 @@ pub(crate) struct Report {
     pub(crate) paced: Paced,
     /// The call may have changed something outside the relay.
     pub(crate) had_effects: bool,
-    /// It has spent most of its time waiting for a core.
+    /// It was interrupted before it had an effect, and had spent most of its time waiting for a core.
     pub(crate) was_starved: bool,
     pub(crate) retry_after: Option<Duration>,
     /// The follow-ups of a success.
@@ -237,14 +237,21 @@ pub(super) async fn run(
     tokio::select! {
         // The guest goes first: while it computes, its own interrupt tells more than a drop.
         biased;
-        done = tokio::time::timeout_at(bounds.deadline.into(), work) => match done {
-            Err(_elapsed) => Ended::TimedOut,
-            Ok(Ok(Ok(answer))) => Ended::Answered(answer),
-            Ok(Ok(Err(error))) => Ended::Failed(error),
-            Ok(Err(panic)) => Ended::Panicked(panic_text(panic.as_ref())),
+        done = work => match done {
+            Ok(Ok(answer)) => Ended::Answered(answer),
+            Ok(Err(error)) => Ended::Failed(error),
+            Err(panic) => Ended::Panicked(panic_text(panic.as_ref())),
         },
+        () = timed_out(bounds) => Ended::TimedOut,
         () = bounds.stop.cancelled() => Ended::Stopped,
         Some(()) = OptionFuture::from(bounds.pacing.as_ref().map(|pacing| pacing.held_back())) => Ended::Stopped,
+    }
+}
+
+async fn timed_out(bounds: &CallBounds) {
+    while tokio::time::Instant::now() < bounds.extended_deadline().into() {
+        // A guest that uses up its task's budget in every poll must not keep the timer from firing.
+        tokio::task::unconstrained(tokio::time::sleep_until(bounds.extended_deadline().into())).await;
     }
 }
 
@@ -302,7 +309,7 @@ pub(super) fn report(
         contacts: call.egress.take_contacts(),
         paced: call.egress.finish_pacing(),
         had_effects: seen.had_effects,
-        was_starved: bounds.cpu.waited() > allowed / 2,
+        was_starved: call.interrupted == Some(Interrupt::Deadline) && bounds.is_starved(&call.egress),
         retry_after: call.egress.retry_after(),
         keys,
         cpu: bounds.cpu.spent(),

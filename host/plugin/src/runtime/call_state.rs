@@ -10,7 +10,7 @@ use outboxd_base::plugins::CallControl;
 use outboxd_base::plugins::pacing::CallPacing;
 use outboxd_base::redact::Redactor;
 use outboxd_core::{Claim, Lineage, Message, Subscription, TopicPattern};
-use outboxd_egress::{CallEgress, Gateway, SendIds, SentKeys};
+use outboxd_egress::{CallEgress, CpuWait, Gateway, SendIds, SentKeys};
 use tokio_util::sync::CancellationToken;
 use wasmtime::component::ResourceTable;
 use wasmtime::{StoreContextMut, UpdateDeadline};
@@ -163,6 +163,7 @@ impl Call {
         let order_check = setup.order_check.clone().filter(|_| Arc::ptr_eq(&gateway, &setup.gateway));
         let CallInput { claim, batch, bounds, checkpoints, outbox, recipient } = input;
         let egress = CallEgress::new(gateway, &setup.limits, redactor, claim.clone(), recipient);
+        egress.set_cpu_wait(bounds.cpu.clone());
         if let Some(pacing) = &bounds.pacing {
             egress.set_pacing(pacing.clone());
         }
@@ -207,13 +208,26 @@ pub(crate) enum Interrupt {
 }
 
 impl CallBounds {
+    /// Returns when the call times out. Waiting for a core doesn't count, or a burst of calls that share the cores would
+    /// all time out after they have sent their requests.
+    pub(crate) fn extended_deadline(&self) -> Instant {
+        self.deadline + self.cpu.waited()
+    }
+
+    /// Returns whether the call has spent most of its time waiting for a core, and can be repeated safely. It gets no
+    /// extension, or a version that loops would hold its slots until each call has used up its CPU limit.
+    pub(crate) fn is_starved(&self, egress: &CallEgress) -> bool {
+        self.cpu.waited() > egress.deadline / 2 && !egress.had_effects()
+    }
+
     /// Runs at each tick while the guest computes.
-    fn must_stop(&self, diagnostics: &Diagnostics) -> Option<Interrupt> {
+    fn must_stop(&self, diagnostics: &Diagnostics, egress: &CallEgress) -> Option<Interrupt> {
+        let deadline = if self.is_starved(egress) { self.deadline } else { self.extended_deadline() };
         if self.stop.is_cancelled() {
             Some(Interrupt::Stop)
         } else if self.cpu.is_spent() && !diagnostics.awaits_place(&self.cpu) {
             Some(Interrupt::Cpu)
-        } else if Instant::now() >= self.deadline {
+        } else if Instant::now() >= deadline {
             Some(Interrupt::Deadline)
         } else {
             None
@@ -283,12 +297,12 @@ impl CallState {
         state.call.interrupted = state
             .call
             .bounds
-            .must_stop(&state.call.diagnostics)
+            .must_stop(&state.call.diagnostics, &state.call.egress)
             .or_else(|| state.buffers_too_much().then_some(Interrupt::Buffers));
         Ok(match state.call.interrupted {
             Some(_) => UpdateDeadline::Interrupt,
             None => {
-                state.call.bounds.cpu.yields();
+                state.call.bounds.cpu.start_waiting();
                 UpdateDeadline::Yield(1)
             }
         })

@@ -1,4 +1,4 @@
-//! Measures the CPU time of a call, to enforce `limits.cpu`.
+//! Measures the CPU time of a call, to enforce `limits.cpu`, and the time that it waits for a core.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
+use outboxd_egress::CpuWait;
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 
@@ -33,7 +34,7 @@ struct Slices {
     ended: Duration,
     running: Option<Slice>,
     /// Since when the call waits for a core, and how long it has before.
-    yielded_at: Option<Instant>,
+    waiting_since: Option<Instant>,
     waited: Duration,
 }
 
@@ -65,29 +66,35 @@ impl CpuMeter {
         self.spent() >= LONG
     }
 
-    /// Notes that the call makes way for others, although it could continue.
-    pub(crate) fn yields(&self) {
-        self.slices.lock().yielded_at = Some(Instant::now());
+    /// Notes that the call could continue if it had a core.
+    pub(crate) fn start_waiting(&self) {
+        self.slices.lock().waiting_since.get_or_insert_with(Instant::now);
     }
 
-    /// Returns how long the call has waited for a core after it had started.
-    pub(crate) fn waited(&self) -> Duration {
-        self.slices.lock().waited
+    pub(crate) fn stop_waiting(&self) {
+        let mut slices = self.slices.lock();
+        if let Some(since) = slices.waiting_since.take() {
+            slices.waited += since.elapsed();
+        }
     }
 
     /// Charges the polls of `future` to this meter.
     pub(crate) fn measure<F: Future + Unpin>(&self, mut future: F) -> impl Future<Output = F::Output> + Unpin {
         poll_fn(move |cx| {
+            self.stop_waiting();
             let slice = Slice::begin();
-            let mut slices = self.slices.lock();
-            let waited = slices.yielded_at.take().map_or(Duration::ZERO, |at| slice.began - at);
-            (slices.running, slices.waited) = (Some(slice), slices.waited + waited);
-            drop(slices);
+            self.slices.lock().running = Some(slice);
             let polled = future.poll_unpin(cx);
             let mut slices = self.slices.lock();
             (slices.ended, slices.running) = (slices.ended + slice.spent(), None);
             polled
         })
+    }
+}
+
+impl CpuWait for CpuMeter {
+    fn waited(&self) -> Duration {
+        self.slices.lock().waited
     }
 }
 

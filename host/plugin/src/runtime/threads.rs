@@ -4,9 +4,10 @@ use std::future::{Future, poll_fn};
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Wake, Waker};
 
 use futures::FutureExt;
+use futures::task::AtomicWaker;
 use outboxd_base::platform;
 use outboxd_core::safe_text;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -96,7 +97,7 @@ impl GuestThreads {
             let Some(running) = &mut work else { return Poll::Pending };
             match running.as_mut().poll(cx) {
                 Poll::Ready(output) => Poll::Ready(Ok(output)),
-                Poll::Pending if cpu.is_long() => Poll::Ready(Err(work.take())),
+                Poll::Pending if cpu.is_long() => Poll::Ready(Err((work.take(), cpu.clone()))),
                 Poll::Pending => Poll::Pending,
             }
         });
@@ -106,11 +107,13 @@ impl GuestThreads {
             true => begun.await,
             false => AbortOnDropHandle::new(foreground.spawn(begun)).await.map_err(|error| error.to_string())?,
         };
-        let rest = match begun.map_err(|panic| panic_text(panic.as_ref()))? {
+        let (work, cpu) = match begun.map_err(|panic| panic_text(panic.as_ref()))? {
             Ok(output) => return Ok(output),
             Err(rest) => rest,
         };
-        let rest = LongWork { work: rest, foreground: foreground.handle().clone() };
+        cpu.start_waiting();
+        let waker = Arc::new(MeteredWaker { cpu, task: AtomicWaker::new() });
+        let rest = LongWork { work, waker, foreground: foreground.handle().clone() };
         let threads = if LOADING.try_get().is_ok() { loading } else { background };
         AbortOnDropHandle::new(threads.spawn(rest)).await.map_err(|error| error.to_string())
     }
@@ -130,17 +133,33 @@ pub(super) fn pin_in_place<F>(build: impl FnOnce() -> F) -> Pin<Box<F>> {
 struct LongWork<F> {
     /// `None` only during drop.
     work: Option<Pin<Box<F>>>,
+    waker: Arc<MeteredWaker>,
     foreground: Handle,
+}
+
+/// Notes when a call is woken. From then on, it waits for the other long calls rather than for its target.
+struct MeteredWaker {
+    cpu: Arc<CpuMeter>,
+    task: AtomicWaker,
+}
+
+impl Wake for MeteredWaker {
+    fn wake(self: Arc<Self>) {
+        self.cpu.start_waiting();
+        self.task.wake();
+    }
 }
 
 impl<F: Future> Future for LongWork<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        let LongWork { work, foreground } = &mut *self;
+        let LongWork { work, waker, foreground } = &mut *self;
+        waker.task.register(cx.waker());
+        waker.cpu.stop_waiting();
         let _foreground = foreground.enter();
         match work {
-            Some(work) => work.as_mut().poll(cx),
+            Some(work) => work.as_mut().poll(&mut Context::from_waker(&Waker::from(waker.clone()))),
             None => Poll::Pending,
         }
     }
@@ -177,6 +196,7 @@ mod tests {
     use std::thread;
     use std::time::Duration;
 
+    use outboxd_egress::CpuWait;
     use tokio::runtime::Id;
     use tokio::sync::Notify;
 
@@ -230,6 +250,28 @@ mod tests {
 
         assert_eq!(threads.run(meter(), work).await.unwrap(), "guests-patient");
         assert_eq!(while_loading(threads.run(meter(), work)).await.unwrap(), "guests-loading");
+    }
+
+    #[tokio::test]
+    async fn a_long_call_that_is_woken_behind_another_waits_for_a_core() {
+        const BUSY: Duration = Duration::from_millis(50);
+        let threads = GuestThreads::start(1).unwrap();
+        let background = threads.runtimes().background.handle().clone();
+
+        let call = threads.run(meter(), |cpu| async move {
+            cpu.measure(std::pin::pin!(async { while !cpu.is_long() {} })).await;
+            tokio::task::yield_now().await;
+            let before = cpu.waited();
+            let (respond, response) = tokio::sync::oneshot::channel();
+            background.spawn(async move {
+                respond.send(()).unwrap();
+                thread::sleep(BUSY);
+            });
+            response.await.unwrap();
+            cpu.waited() - before
+        });
+
+        assert!(call.await.unwrap() >= BUSY);
     }
 
     fn meter() -> Arc<CpuMeter> {

@@ -109,5 +109,5 @@ impl Guest {
 fn is_relays_fault(report: &Report, past: &Past) -> bool {
     const REFUNDS_MAX: u32 = 3;
     let has_timed_out = matches!(report.verdict.outcome, Outcome::Fault { reason: Reason::Deadline, .. });
-    has_timed_out && report.was_starved && !report.had_effects && past.releases() < REFUNDS_MAX
+    has_timed_out && report.was_starved && past.releases() < REFUNDS_MAX
 }

@@ -161,7 +161,7 @@ pub fn project(folder: &Path, language: &str, handler: &str, file: &str, tools: 
 /// Prepares the binary to run in `folder`, with a cache of its own and none of this machine's settings.
 pub fn cli(folder: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
-    command.current_dir(folder).env("OUTBOXD_CACHE", folder.join("cache")).env_remove("DATABASE_URL");
+    command.current_dir(folder).env("OUTBOXD_CACHE", folder.join("cache"));
     command
 }
 

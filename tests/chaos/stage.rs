@@ -187,11 +187,7 @@ impl Stage {
     fn command(&self, program: &Path, folder: &Path) -> Command {
         let mut command = Command::new(program);
         // Services run without backtraces, and writing one needs memory.
-        command
-            .current_dir(folder)
-            .env_remove("RUST_BACKTRACE")
-            .env_remove("DATABASE_URL")
-            .env("OUTBOXD_DATABASE", &self.database);
+        command.current_dir(folder).env_remove("RUST_BACKTRACE").env("OUTBOXD_DATABASE", &self.database);
         command.env("OUTBOXD_CACHE", std::env::temp_dir().join("outboxd-test-cache")).stdin(Stdio::null());
         command
     }

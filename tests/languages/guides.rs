@@ -296,7 +296,7 @@ fn run(stage: &Stage, tools: &[PathBuf], command: &str) {
     let path = std::env::join_paths(folders).expect("a path");
     let mut shell = Command::new("sh");
     shell.args(["-euc", command]).current_dir(stage.path()).env("PATH", path);
-    shell.env("OUTBOXD_CACHE", cache()).env_remove("DATABASE_URL");
+    shell.env("OUTBOXD_CACHE", cache());
     let output = shell.output().expect("sh starts");
     let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     assert!(output.status.success(), "{command}\n{}\n{}", said(&output.stdout), said(&output.stderr));

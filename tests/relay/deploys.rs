@@ -167,13 +167,7 @@ fn a_cache_that_is_noexec_full_or_read_only_stops_no_plugin() {
         shell
             .args(["sh", "-c", &format!("{setup} && \"$0\" run --once --require-plugins")])
             .arg(outboxd_test_support::binary());
-        let run = shell
-            .env("OUTBOXD_CACHE", &cache)
-            .env("TMPDIR", &cache)
-            .env_remove("DATABASE_URL")
-            .current_dir(stage.path())
-            .output()
-            .unwrap();
+        let run = shell.env("OUTBOXD_CACHE", &cache).env("TMPDIR", &cache).current_dir(stage.path()).output().unwrap();
 
         let log = String::from_utf8_lossy(&run.stderr);
         assert!(run.status.success() && stage.show(&id)["state"] == "delivered", "{setup}: {log}");

@@ -82,7 +82,6 @@ fn follow(tutorial: &str, receiver: &Receiver, database: Option<String>) -> Temp
 }
 
 #[test]
-#[ignore = "needs PostgreSQL"]
 fn the_first_tutorial_delivers_through_the_relay_and_by_invoke() {
     let receiver = Receiver::start();
 
@@ -93,7 +92,6 @@ fn the_first_tutorial_delivers_through_the_relay_and_by_invoke() {
 }
 
 #[test]
-#[ignore = "needs PostgreSQL"]
 fn the_commands_of_the_guide_to_source_files_work() {
     let dir = follow(include_str!("../../docs/guides/handlers/source-files.md"), &Receiver::start(), None);
 

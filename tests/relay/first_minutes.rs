@@ -15,9 +15,7 @@ use outboxd_test_support::stage::{Finished, PATIENCE, RelayProcess, Stage, cache
 fn typed(folder: &Path, args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
     command.args(args).current_dir(folder).env("OUTBOXD_CACHE", cache()).stdin(Stdio::null());
-    for variable in ["DATABASE_URL", "OUTBOXD_DATABASE", "OUTBOXD_CONFIG", "OUTBOXD_PLUGINS", "OUTBOXD_ADMIN"] {
-        command.env_remove(variable);
-    }
+    outboxd_test_support::isolation::without_proxy(&mut command);
     command
 }
 

@@ -28,6 +28,7 @@ mod follow_ups;
 mod guidance;
 mod health;
 mod hosted;
+mod isolation;
 mod json;
 mod keys;
 mod layering;

@@ -51,7 +51,7 @@ impl<'a> Service<'a> {
         let exec = unit("ExecStart").replace("/usr/bin/outboxd", self.installed.to_str().expect("text"));
         let exec = exec.replace("/etc/outboxd/outboxd.toml", self.stage.config().to_str().expect("text"));
         let mut command = Command::new("env");
-        command.args(exec.split(' ')).current_dir(self.stage.path()).env_remove("DATABASE_URL");
+        command.args(exec.split(' ')).current_dir(self.stage.path());
         command.env("OUTBOXD_CACHE", outboxd_test_support::stage::cache()).env("OUTBOXD_ADMIN", &self.address);
         command.env("NOTIFY_SOCKET", &self.socket);
         self.process = Some(self.stage.spawn(command));

@@ -133,7 +133,7 @@ fn at_a_terminal(stage: &Stage, args: &str, typed: &str) -> String {
     outboxd_test_support::tools::linux_only();
     let line = format!("stty cols 80; '{}' {args}", env!("CARGO_BIN_EXE_outboxd"));
     let mut script = Command::new(outboxd_test_support::tools::program("script", "bsdutils"));
-    script.args(["--quiet", "--command", &line, "/dev/null"]).current_dir(stage.path()).env_remove("DATABASE_URL");
+    script.args(["--quiet", "--command", &line, "/dev/null"]).current_dir(stage.path());
     let mut child =
         script.env("SHELL", "/bin/sh").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("script runs");
     child.stdin.as_mut().expect("a pipe").write_all(typed.as_bytes()).expect("typed");

@@ -122,7 +122,7 @@ fn a_redrive_by_curl_as_docs_admin_shows_it() {
     let shown =
         block(include_str!("../../docs/reference/admin-api.md"), "Admin API").replace("127.0.0.1:8787", &relay.admin());
 
-    let output = Command::new("sh").args(["-euc", &shown]).output().expect("sh runs");
+    let output = Command::new("sh").args(["-euc", &shown]).env("no_proxy", "*").output().expect("sh runs");
 
     assert_eq!(String::from_utf8_lossy(&output.stdout), r#"{"changed":1,"more":false}"#);
 }

@@ -75,7 +75,7 @@ fn a_command_refuses_a_huge_file_and_an_endless_stream_in_one_line() {
     ] {
         let script = format!("ulimit -d {MEMORY_KIB_MAX} && exec \"$0\" {arguments}");
         let mut shell = Command::new("sh");
-        shell.args(["-c", &script, env!("CARGO_BIN_EXE_outboxd")]).current_dir(stage.path()).env_remove("DATABASE_URL");
+        shell.args(["-c", &script, env!("CARGO_BIN_EXE_outboxd")]).current_dir(stage.path());
         let output = shell.output().unwrap();
 
         let refusal = String::from_utf8_lossy(&output.stderr);

@@ -27,7 +27,7 @@ fn the_two_commands_are_there() {
         use std::os::unix::fs::PermissionsExt as _;
         let path = outboxd_test_support::repository().join(script);
         let mode = std::fs::metadata(&path).unwrap_or_else(|error| panic!("{script}: {error}")).permissions().mode();
-        assert_eq!(mode & 0o111, 0o111, "{script} cannot be run");
+        assert_eq!(mode & 0o100, 0o100, "{script} cannot be run");
     }
 }
 

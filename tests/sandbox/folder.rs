@@ -86,7 +86,7 @@ pub(crate) fn large(answer: &str) -> Vec<u8> {
 /// A folder of plugins with an empty cache, whose compiler runs `script` first.
 pub(crate) fn compiled_by(dir: &Path, kept: &Path, script: &str) -> PluginOptions {
     let program = kept.join("compiler");
-    let script = script.replace("COMPILE", concat!(env!("CARGO_BIN_EXE_outboxd"), " \"$@\""));
+    let script = script.replace("COMPILE", concat!("'", env!("CARGO_BIN_EXE_outboxd"), "' \"$@\""));
     std::fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
     std::fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     let compiler = Compiler::Child(ChildCompiler::new(program));

@@ -5,6 +5,8 @@
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$HOME/.cache/outboxd/target}"
 # Many tests wait for a timeout or a server, so more threads than cores are useful.
 export RUST_TEST_THREADS="${RUST_TEST_THREADS:-$(($(getconf _NPROCESSORS_ONLN) * 2))}"
+# These would override a test's configuration, and point it at a real outbox.
+unset DATABASE_URL OUTBOXD_{ADMIN,CONFIG,DATABASE,ENVIRONMENT,PLUGINS,TABLE}
 # Nothing may be written into the clone.
 export PYTHONDONTWRITEBYTECODE=1 RUFF_NO_CACHE=true
 

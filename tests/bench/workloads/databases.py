@@ -2,6 +2,7 @@
 
 import glob
 import os
+import re
 import shutil
 import socket
 import sqlite3
@@ -14,6 +15,8 @@ from typing import Protocol
 
 # Servers refuse to run as root.
 USER = "nobody" if os.geteuid() == 0 else None
+# An inherited DATABASE_URL would point outboxd at a real outbox.
+ENVIRONMENT = {name: value for name, value in os.environ.items() if not re.match("DATABASE_URL|OUTBOXD_(?!PEERS|TOOLS)|PG", name)}
 PAYLOAD = ('{"key":"', '","n":', ',"note":"' + "x" * 120 + '"}')
 
 
@@ -44,21 +47,21 @@ def wait_for(condition: Callable[[], bool], seconds: float) -> bool:
 
 def spawn(stack: ExitStack, command: list[str], folder: Path, user: str | None = None) -> subprocess.Popen[bytes]:
     """Starts a process that is terminated with the stack."""
-    process = subprocess.Popen(command, cwd=folder, user=user, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    process = subprocess.Popen(command, cwd=folder, env=ENVIRONMENT, user=user, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     stack.callback(process.wait)
     stack.callback(process.terminate)
     return process
 
 
 def output(command: list[str], folder: Path, user: str | None = None, stdin: str = "") -> str:
-    done = subprocess.run(command, cwd=folder, user=user, input=stdin, capture_output=True, text=True)
+    done = subprocess.run(command, cwd=folder, env=ENVIRONMENT, user=user, input=stdin, capture_output=True, text=True)
     if done.returncode:
         raise SystemExit(f"{command[0]} failed: {done.stderr.strip()}")
     return done.stdout.strip()
 
 
 def succeeds(command: list[str]) -> bool:
-    return subprocess.run(command, capture_output=True).returncode == 0
+    return subprocess.run(command, env=ENVIRONMENT, capture_output=True).returncode == 0
 
 
 class Postgres:

@@ -27,7 +27,7 @@ fn the_first_screen_of_the_manual_brings_a_message_to_kafka() {
     let script = page.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
     let script = format!("outboxd() {{ {:?} \"$@\"; }}\numask 022\n{script}", env!("CARGO_BIN_EXE_outboxd"));
     let (folder, mut shell) = (tempfile::tempdir().unwrap(), std::process::Command::new("sh"));
-    shell.current_dir(&folder).env("OUTBOXD_CACHE", outboxd_test_support::stage::cache()).env_remove("DATABASE_URL");
+    shell.current_dir(&folder).env("OUTBOXD_CACHE", outboxd_test_support::stage::cache());
 
     let output = shell.args(["-ec", &script]).output().unwrap();
 

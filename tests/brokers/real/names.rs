@@ -23,7 +23,7 @@ fn point_name_at(stage: &Stage, addresses: &[&str]) {
 fn with_hosts(stage: &Stage, command: &str) -> Command {
     let (outboxd, mut shell) = (stage.command(&[command]), unshare(&["--user", "--map-root-user", "--mount"]));
     shell.args(["sh", "-c", "mount --bind hosts /etc/hosts && exec \"$@\"", "sh"]);
-    shell.current_dir(stage.path()).stdin(Stdio::null()).env_remove("DATABASE_URL");
+    shell.current_dir(stage.path()).stdin(Stdio::null());
     shell.arg(outboxd.get_program()).args(outboxd.get_args());
     shell.envs(outboxd.get_envs().filter_map(|(name, value)| Some((name, value?))));
     shell

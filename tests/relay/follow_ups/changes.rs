@@ -49,7 +49,7 @@ fn a_misspelt_subscriber_gets_its_events_after_the_fix_and_the_printed_command_d
     let programs = Path::new(env!("CARGO_BIN_EXE_outboxd")).parent().unwrap();
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", surplus.split_once("run: ").unwrap().1]).current_dir(stage.path());
-    let discarded = shell.env("PATH", programs).env_remove("DATABASE_URL").output().unwrap();
+    let discarded = shell.env("PATH", programs).output().unwrap();
 
     assert!(discarded.status.success(), "{discarded:?}");
     assert_eq!(messages(&stage, "crm/orders")[0]["state"], "delivered");

@@ -16,7 +16,7 @@ fn paths_of(guide: &str) -> Vec<String> {
     let mut shell = Command::new("sh");
     shell.args(["-euc", &commands.replace("http://127.0.0.1:9000", &receiver.url(""))]).current_dir(stage.path());
     shell.env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()));
-    let output = shell.env("OUTBOXD_CACHE", cache()).env_remove("DATABASE_URL").output().unwrap();
+    let output = shell.env("OUTBOXD_CACHE", cache()).output().unwrap();
 
     assert!(output.status.success(), "{output:?}");
     receiver.received().into_iter().map(|sent| sent.path).collect()

@@ -12,6 +12,7 @@ pub mod generated;
 pub mod guests;
 pub mod http;
 pub mod incidents;
+pub mod isolation;
 pub mod ledger;
 pub mod mysql;
 pub mod nginx;

@@ -134,7 +134,7 @@ impl Stage {
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(crate::binary());
         command.args(args).arg("--config").arg(self.config()).current_dir(self.path());
-        command.env("OUTBOXD_CACHE", cache()).env_remove("DATABASE_URL").stdin(Stdio::null());
+        crate::isolation::without_proxy(&mut command).env("OUTBOXD_CACHE", cache()).stdin(Stdio::null());
         command
     }
 

@@ -64,7 +64,7 @@ pub async fn init(global: &Global, args: InitArgs) -> anyhow::Result<()> {
     let folder = args.folder.display();
     output::line(format!("outboxd.toml and the folder plugins were written to {:?}. Next:", args.folder));
     if !is_here {
-        output::line(format!("  cd {}", for_shell(&folder.to_string())));
+        output::line(format!("  cd {}", output::for_shell(&folder.to_string())));
     }
     if url.is_some_and(|url| global.database.is_some_and(|database| database != url)) {
         output::line("  unset DATABASE_URL        # it would override outboxd.toml");
@@ -181,12 +181,6 @@ impl Made {
     }
 }
 
-/// Quotes a word for the shell if it needs that.
-fn for_shell(word: &str) -> String {
-    let is_plain = |char: char| char.is_ascii_alphanumeric() || "/._-".contains(char);
-    if word.chars().all(is_plain) { word.into() } else { format!("'{}'", word.replace('\'', r"'\''")) }
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
@@ -220,11 +214,5 @@ mod tests {
         assert!(fs::read_to_string(&path).unwrap().contains("canary"));
         made.undo();
         assert!(!path.exists());
-    }
-
-    #[test]
-    fn a_folder_is_named_as_the_shell_reads_it() {
-        assert_eq!(for_shell("a/shop-1"), "a/shop-1");
-        assert_eq!(for_shell("it's here"), r"'it'\''s here'");
     }
 }

@@ -187,6 +187,12 @@ pub fn indented(text: &str, spaces: usize) -> String {
         .replace('\n', &format!("\n{:spaces$}", ""))
 }
 
+/// Quotes a word for the shell if it needs that.
+pub(super) fn for_shell(word: &str) -> String {
+    let is_plain = |char: char| char.is_ascii_alphanumeric() || "/._-".contains(char);
+    if word.chars().all(is_plain) { word.into() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -208,5 +214,11 @@ mod tests {
     #[test]
     fn a_truncated_cell_is_exactly_as_wide_as_its_column() {
         assert_eq!([fit("注文作成", 5), fit("注文作成", 6), fit("orders", 5)], ["注文…", "注文… ", "orde…"]);
+    }
+
+    #[test]
+    fn a_folder_is_named_as_the_shell_reads_it() {
+        assert_eq!(for_shell("a/shop-1"), "a/shop-1");
+        assert_eq!(for_shell("it's here"), r"'it'\''s here'");
     }
 }

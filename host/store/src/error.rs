@@ -177,7 +177,8 @@ fn sqlite_error(code: &str, message: &str) -> StoreError {
         Ok(7 | 9 | 15 | 17) => StoreError::Unavailable(message.into()),
         Ok(8) => StoreError::Broken(format!("the database file or its folder is read-only ({message})")),
         Ok(14) => StoreError::Broken(format!(
-            "the database file cannot be opened ({message}); check its folder, or create it with \"outboxd migrate\""
+            "the database file cannot be opened ({message}); check its folder (a relative path starts at the working \
+             directory), or create it with \"outboxd migrate\""
         )),
         // Too big, a constraint, a value of another type.
         Ok(18..=20) => StoreError::Refused(message.into()),

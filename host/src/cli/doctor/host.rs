@@ -10,6 +10,8 @@ use outboxd_plugin::{ENGINE_NAME, ENGINE_VERSION, ENGINE_VERSION_MIN, Watch};
 use outboxd_store::Finding;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
+use crate::cli::output::for_shell;
+
 use super::manifests::Folder;
 use crate::config::Config;
 
@@ -39,7 +41,7 @@ fn folder(dir: &Path) -> Finding {
     let Some((who, path)) = places.filter_map(|path| Some((writer(&path)?, path))).max() else {
         return Finding::ok(CHECK, format!("{plugins} plugins in {dir:?}, only their owner may write"));
     };
-    let path = path.display();
+    let path = for_shell(&path.to_string_lossy());
     let found = format!("{path} may be written by {}", who.name());
     match who {
         Writer::Everybody => {

@@ -150,8 +150,6 @@ async fn all_hostile_guests_at_once_stay_within_the_memory_that_is_promised() {
     while let Some(done) = calls.join_next().await {
         peak = peak.max(resident());
         let (n, outcome) = done.unwrap();
-        // Guests that spin may keep another one from its core.
-        let outcome = outcome.filter(|outcome| word(outcome) != "overload" || !error(outcome).contains("CPU core"));
         if let Some(outcome) = outcome.filter(|outcome| word(outcome) == "overload" || word(outcome) == "panic") {
             complaints.push(format!("{}: {}", cases[n].name, error(&outcome)));
         }

@@ -121,7 +121,7 @@ impl Loader {
         let restored = Swap::new(&now, gone, fallbacks);
         let Swap { plugins, accepted, conflicts } = Swap::new(&PluginSet { plugins: restored.plugins }, &[], new);
         log_changes(&now.plugins, &plugins);
-        self.registry.set.store(Arc::new(PluginSet { plugins }));
+        self.registry.replace_set(plugins);
         if !accepted.is_empty() || !restored.accepted.is_empty() {
             self.activated.notify_one();
         }

@@ -19,7 +19,7 @@ use wasmtime::component::Instance as Started;
 
 use super::bindings::HostSide;
 use super::bindings::outboxd::plugin::messages::{Failure, Message};
-use super::call_state::{CallBounds, CallInput, CallSetup, CallState, Interrupt};
+use super::call_state::{CallBounds, CallInput, CallSetup, CallState};
 use super::cpu::CpuMeter;
 use super::guest_code::GuestCode;
 use super::host_call::HostCall;
@@ -48,8 +48,6 @@ pub(crate) struct Report {
     pub(crate) paced: Paced,
     /// The call may have changed something outside the relay.
     pub(crate) had_effects: bool,
-    /// It was interrupted before it had an effect, and had spent most of its time waiting for a core.
-    pub(crate) was_starved: bool,
     pub(crate) retry_after: Option<Duration>,
     /// The follow-ups of a success.
     pub(crate) published: Vec<Draft>,
@@ -309,7 +307,6 @@ pub(super) fn report(
         contacts: call.egress.take_contacts(),
         paced: call.egress.finish_pacing(),
         had_effects: seen.had_effects,
-        was_starved: call.interrupted == Some(Interrupt::Deadline) && bounds.is_starved(&call.egress),
         retry_after: call.egress.retry_after(),
         keys,
         cpu: bounds.cpu.spent(),

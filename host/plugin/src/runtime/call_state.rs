@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Instant;
 
 use outboxd_base::endpoints::Recipient;
@@ -46,6 +47,8 @@ pub(crate) struct CallSetup {
     pub(crate) plugin: Arc<str>,
     /// The code that an interpreter runs. Empty for other components.
     pub(crate) script: Arc<[u8]>,
+    /// Set once the version gets no more messages.
+    pub(crate) is_replaced: Arc<AtomicBool>,
     pub(crate) limits: Limits,
     pub(crate) max_attempts: u32,
     pub(crate) reuse: Reuse,
@@ -91,6 +94,7 @@ pub(crate) struct CallState {
     pub(crate) limiter: StoreLimiter,
     pub(crate) settings: Arc<BTreeMap<String, String>>,
     pub(crate) script: Arc<[u8]>,
+    is_replaced: Arc<AtomicBool>,
     pub(crate) output: GuestOutput,
     pub(crate) host_call: HostCall,
     /// Lets sockets that outlive a call find the current one. None if no TCP is granted.
@@ -203,6 +207,8 @@ pub(crate) enum Interrupt {
     Cpu,
     Deadline,
     Stop,
+    /// See [`CallState::delays_next_version`].
+    Replaced,
     /// The host holds too many headers and requests for the guest.
     Buffers,
 }
@@ -214,20 +220,13 @@ impl CallBounds {
         self.deadline + self.cpu.waited()
     }
 
-    /// Returns whether the call has spent most of its time waiting for a core, and can be repeated safely. It gets no
-    /// extension, or a version that loops would hold its slots until each call has used up its CPU limit.
-    pub(crate) fn is_starved(&self, egress: &CallEgress) -> bool {
-        self.cpu.waited() > egress.deadline / 2 && !egress.had_effects()
-    }
-
     /// Runs at each tick while the guest computes.
-    fn must_stop(&self, diagnostics: &Diagnostics, egress: &CallEgress) -> Option<Interrupt> {
-        let deadline = if self.is_starved(egress) { self.deadline } else { self.extended_deadline() };
+    fn must_stop(&self, diagnostics: &Diagnostics) -> Option<Interrupt> {
         if self.stop.is_cancelled() {
             Some(Interrupt::Stop)
         } else if self.cpu.is_spent() && !diagnostics.awaits_place(&self.cpu) {
             Some(Interrupt::Cpu)
-        } else if Instant::now() >= deadline {
+        } else if Instant::now() >= self.extended_deadline() {
             Some(Interrupt::Deadline)
         } else {
             None
@@ -259,6 +258,7 @@ impl CallState {
             limiter: StoreLimiter::new(setup.limits.memory, memory),
             settings: setup.settings.clone(),
             script: setup.script.clone(),
+            is_replaced: setup.is_replaced.clone(),
             output,
             host_call: HostCall::default(),
             current_call: call.egress.grants_tcp().then(|| CurrentCall::new(call.egress.clone())),
@@ -291,13 +291,20 @@ impl CallState {
         buffered_bytes(&mut self.table) > BUFFERED_BYTES_MAX
     }
 
+    /// Returns whether this call of a replaced version only runs on its extension, and can be repeated safely. A version
+    /// that loops would otherwise keep its slots from the fixed one until each call has used up its CPU limit.
+    fn delays_next_version(&self) -> bool {
+        self.is_replaced.load(Relaxed) && Instant::now() >= self.call.bounds.deadline && !self.call.egress.had_effects()
+    }
+
     /// Decides at each epoch tick whether the guest continues.
     pub(crate) fn on_tick(mut store: StoreContextMut<'_, CallState>) -> wasmtime::Result<UpdateDeadline> {
         let state = store.data_mut();
         state.call.interrupted = state
             .call
             .bounds
-            .must_stop(&state.call.diagnostics, &state.call.egress)
+            .must_stop(&state.call.diagnostics)
+            .or_else(|| state.delays_next_version().then_some(Interrupt::Replaced))
             .or_else(|| state.buffers_too_much().then_some(Interrupt::Buffers));
         Ok(match state.call.interrupted {
             Some(_) => UpdateDeadline::Interrupt,

@@ -76,6 +76,7 @@ impl GuestCode {
         let setup = CallSetup {
             plugin: name.into(),
             script: script.into(),
+            is_replaced: Arc::default(),
             limits,
             max_attempts: manifest.retry.max_attempts,
             reuse: Reuse::AsAsked(manifest.reuse),

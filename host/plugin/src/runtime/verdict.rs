@@ -124,6 +124,9 @@ fn failed(error: &wasmtime::Error, seen: &Observations, limits: &Limits) -> Verd
         return match seen.interrupted {
             Some(Interrupt::Stop) => interrupted(),
             Some(Interrupt::Deadline) => deadline(seen),
+            Some(Interrupt::Replaced) => {
+                host_fault(Reason::Overload, "its plugin was replaced while the call waited for a CPU core".into())
+            }
             Some(Interrupt::Buffers) => {
                 let limit = BUFFERED_BYTES_MAX >> 20;
                 let what = format!("holds more than {limit} MiB of headers and requests that it does not send");
@@ -293,6 +296,7 @@ mod tests {
         for (interrupt, reason, evidence) in [
             (Interrupt::Cpu, Reason::Cpu, Evidence::Fault),
             (Interrupt::Deadline, Reason::Deadline, Evidence::None),
+            (Interrupt::Replaced, Reason::Overload, Evidence::None),
             (Interrupt::Stop, Reason::Interrupted, Evidence::None),
             (Interrupt::Buffers, Reason::Memory, Evidence::Fault),
         ] {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
-use outboxd_core::failure::{Past, Previous};
+use outboxd_core::failure::Previous;
 use outboxd_core::{Blame, Claim, FollowUp, Outcome, Reason};
 use tokio::runtime::Handle;
 
@@ -64,19 +64,14 @@ impl Guest {
         }
         let called = self.version.code.call(&self.sandbox, claim.clone(), call, None).await;
         let digest = Some(self.version.digest().clone());
-        let past = &previous.past;
         match called {
             Ok(report) if report.paced.is_held_back() => Called::held_back(report.paced),
-            Ok(report) if is_relays_fault(&report, past) => {
-                let error = "the call reached its deadline while it waited for a CPU core".into();
-                Called::without_call(Outcome::Fault { reason: Reason::Overload, error, blame: Blame::Host })
-            }
             Ok(report) => {
                 self.version.usage.note(&claim.message.topic, report.cpu, report.memory);
                 self.version.code.compare_keys(claim, &report.keys, &report.verdict.outcome);
                 let evidence = report.verdict.evidence;
                 let handled = Handled {
-                    outcome: self.version.record(report.verdict.clone(), &report, claim, past),
+                    outcome: self.version.record(report.verdict.clone(), &report, claim, &previous.past),
                     digest,
                     http_status: report.http_status,
                     response_excerpt: report.response_excerpt,
@@ -103,11 +98,4 @@ impl Guest {
             }
         }
     }
-}
-
-/// Too many calls at once must not use up a message's attempts. The refunds are limited, since it may never finish in time.
-fn is_relays_fault(report: &Report, past: &Past) -> bool {
-    const REFUNDS_MAX: u32 = 3;
-    let has_timed_out = matches!(report.verdict.outcome, Outcome::Fault { reason: Reason::Deadline, .. });
-    has_timed_out && report.was_starved && past.releases() < REFUNDS_MAX
 }

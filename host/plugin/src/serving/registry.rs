@@ -78,6 +78,10 @@ impl PluginSet {
         self.plugins.iter().find(|plugin| plugin.version.manifest.topics.iter().any(|pattern| pattern.matches(topic)))
     }
 
+    fn versions(&self) -> impl Iterator<Item = &Arc<Version>> {
+        self.plugins.iter().flat_map(|plugin| [&plugin.version, plugin.newest()])
+    }
+
     pub(crate) fn find(&self, name: &str) -> Option<&Arc<Plugin>> {
         self.plugins.iter().find(|plugin| &*plugin.version.name == name)
     }
@@ -270,7 +274,17 @@ impl Registry {
         };
         let plugin = self.plugin(winner, old.file.clone());
         let swap = |other: &Arc<Plugin>| if Arc::ptr_eq(other, old) { plugin.clone() } else { other.clone() };
-        self.set.store(Arc::new(PluginSet { plugins: set.plugins.iter().map(swap).collect() }));
+        self.replace_set(set.plugins.iter().map(swap).collect());
+    }
+
+    /// Makes these the running plugins. The caller holds `changing`.
+    pub(crate) fn replace_set(&self, plugins: Vec<Arc<Plugin>>) {
+        let new = Arc::new(PluginSet { plugins });
+        let running = BTreeSet::from_iter(new.versions().map(Arc::as_ptr));
+        let old = self.set.swap(new.clone());
+        for version in old.versions().chain(new.versions()) {
+            version.code.setup.is_replaced.store(!running.contains(&Arc::as_ptr(version)), Relaxed);
+        }
     }
 }
 

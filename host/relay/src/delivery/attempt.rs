@@ -397,8 +397,6 @@ impl Attempted {
             (_, Some(429 | 503)) => CallEnd::Refused,
             _ if self.result.paced != Paced::No => CallEnd::Refused,
             (Outcome::Fault { reason: Reason::Deadline, .. }, _) => CallEnd::TimedOut,
-            // It was ended while it waited for a CPU core.
-            (Outcome::Fault { reason: Reason::Overload, .. }, _) if self.took >= SILENT => CallEnd::TimedOut,
             (_, None) if handled.target == Target::Failed && self.took >= SILENT => CallEnd::TimedOut,
             _ => CallEnd::Other,
         })

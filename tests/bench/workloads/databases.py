@@ -47,7 +47,9 @@ def wait_for(condition: Callable[[], bool], seconds: float) -> bool:
 
 def spawn(stack: ExitStack, command: list[str], folder: Path, user: str | None = None) -> subprocess.Popen[bytes]:
     """Starts a process that is terminated with the stack."""
-    process = subprocess.Popen(command, cwd=folder, env=ENVIRONMENT, user=user, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    process = subprocess.Popen(
+        command, cwd=folder, env=ENVIRONMENT, user=user, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+    )
     stack.callback(process.wait)
     stack.callback(process.terminate)
     return process

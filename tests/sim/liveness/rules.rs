@@ -148,7 +148,9 @@ impl Journal {
                     .map(|before| policy.backoff.delay(Attempt(before), Jitter::new(jitter)))
                     .sum::<Duration>()
         };
-        for call in &message.calls {
+        // The head of an ordered key is its only probe, so it may get several attempts ahead before its final one.
+        let is_ordered = matches!(self.plan.order, Order::ByKey { .. });
+        for call in message.calls.iter().filter(|call| !is_ordered || call.attempt == policy.max_attempts) {
             let earliest = plain(if call.attempt == policy.max_attempts { call.attempt } else { call.attempt - 1 });
             assert!(
                 call.at + ROUNDING >= earliest,

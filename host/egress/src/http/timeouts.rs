@@ -39,7 +39,9 @@ impl Waits {
     pub fn new(timeouts: Timeouts, deadline: Duration, ends: Instant) -> Self {
         let Timeouts { connect, first_byte, between_bytes, total } = timeouts;
         let margin = MARGIN_MAX.min(deadline / 3);
-        let part = |wish: Option<Duration>| wish.or(total).unwrap_or(deadline - margin).min(deadline).max(WAIT_MIN);
+        // The deadline ends the call, and may be extended. A timeout that was cut to its length would race with it.
+        let longest = 2 * deadline;
+        let part = |wish: Option<Duration>| wish.or(total).unwrap_or(deadline - margin).min(longest).max(WAIT_MIN);
         Waits {
             // A target that cannot be reached is reported as such, and not as a plugin that missed its deadline.
             connect: part(connect.or(total).or(Some(deadline * 2 / 3))).min(deadline * 5 / 6),
@@ -94,7 +96,8 @@ mod tests {
         assert_eq!(first_byte(15, None), seconds(13));
         assert_eq!(first_byte(60, None), seconds(58));
         assert_eq!(first_byte(60, Some(55)), seconds(55));
-        assert_eq!(first_byte(60, Some(70)), seconds(60));
+        assert_eq!(first_byte(60, Some(70)), seconds(70));
+        assert_eq!(first_byte(60, Some(u64::MAX)), seconds(120));
         assert_eq!(first_byte(60, Some(0)), WAIT_MIN);
     }
 

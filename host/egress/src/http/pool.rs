@@ -93,7 +93,7 @@ impl Pool {
     }
 
     /// Takes a connection back after its upload and the head of the response. Most bodies arrive with their head; a task
-    /// reads the others, until the call `ends`.
+    /// reads the others, until the body is dropped or the time `ends`.
     pub(crate) fn put_back(self: &Arc<Self>, destination: Destination, mut connection: Connection, ends: Instant) {
         if connection.is_idle() {
             self.keep(destination, connection);

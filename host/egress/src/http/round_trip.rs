@@ -127,7 +127,8 @@ impl CallEgress {
                     Box::pin(early_response::finish_upload(&mut connection, response, download_left, waits)).await?;
             }
             if is_reusable && !connection.is_uploading() {
-                pool.put_back(destination.clone(), connection, self.extended_deadline());
+                // The deadline may be extended further while the guest reads the body.
+                pool.put_back(destination.clone(), connection, self.extended_deadline() + self.deadline);
             }
             return Ok(response);
         }

@@ -34,7 +34,9 @@ pub use outboxd_base::ip::{embedded_ipv4, embedded_ipv4 as faces, is_public};
 
 pub use self::broker_ids::SendIds;
 pub use self::call::blame::Asked;
-pub use self::call::budget::{CallEgress, CpuWait};
+pub use self::call::budget::CallEgress;
+#[doc(hidden)]
+pub use self::call::deadline::{CallDeadline, CpuWait};
 pub use self::call::error::EgressError;
 pub use self::call::exchanges::Exchanges;
 pub use self::call::exchanges::{BrokerSend, Exchange};

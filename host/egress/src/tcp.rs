@@ -58,7 +58,7 @@ impl CallEgress {
     /// The addresses of a granted name. They are checked as for requests.
     async fn addresses_of(&self, host: Host) -> Result<Vec<IpAddr>, EgressError> {
         let connector = &self.gateway.connector;
-        let limit = Waits::new(Timeouts::default(), self.deadline, self.extended_deadline()).connect;
+        let limit = Waits::new(Timeouts::default(), self.deadline, self.call_deadline().at()).connect;
         let mut ips = connector.resolve(&host, limit).await?;
         let Host::Name(name) = host else { return Ok(ips) };
         for peer in self.gateway.policy.tcp.iter().filter(|peer| peer.is_named(&name)) {

@@ -1,8 +1,11 @@
-//! More calls at once than the cores can finish within their deadline.
+//! More concurrent calls than the cores can finish within their deadline.
 
 use super::*;
 
-/// Publishes 16 messages for each core, and returns their number and a manifest that runs all at once.
+/// This takes longer than the deadline, with a small part of a core.
+const COMPUTE: &str = "for (const end = Date.now() + 3100; Date.now() < end; ) {}";
+
+/// Publishes 16 messages for each core, and returns their number and a manifest that runs them concurrently.
 fn publish_burst(stage: &Stage) -> (usize, String) {
     let calls = 16 * std::thread::available_parallelism().unwrap().get().min(32);
     use_defaults(stage, "relay.concurrency = 'auto'");
@@ -15,14 +18,44 @@ fn calls_that_wait_for_a_core_do_not_time_out_before_or_after_a_request() {
     let stage = Stage::sqlite();
     let receiver = Receiver::start();
     let (calls, manifest) = publish_burst(&stage);
-    // This takes longer than the deadline, with a small part of a core.
-    let compute = "for (const end = Date.now() + 3100; Date.now() < end; ) {}";
-    install(&stage, &receiver, "orders", &manifest, &format!("{compute}\n{POST};\n{compute}\n{POST};"));
+    install(&stage, &receiver, "orders", &manifest, &format!("{COMPUTE}\n{POST};\n{COMPUTE}\n{POST};"));
 
     let _relay = stage.relay();
 
     wait_for_count(&stage, "orders", "delivered", calls as u64);
     assert_eq!(requests(&receiver, "/orders"), 2 * calls);
+}
+
+#[test]
+fn batches_that_wait_for_a_core_do_not_time_out() {
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
+    let (calls, manifest) = publish_burst(&stage);
+    stage.publish_lines("orders", &many(calls, "{}"));
+    let body = format!("for (const message of messages) {POST};\n{COMPUTE}");
+    install(&stage, &receiver, "orders", &format!("{manifest}\nbatch.count = 2"), &body);
+    let file = stage.plugins().join("orders.js");
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace("handle(message)", "handleBatch(messages)")).unwrap();
+
+    let _relay = stage.relay();
+
+    wait_for_count(&stage, "orders", "delivered", 2 * calls as u64);
+    assert_eq!(requests(&receiver, "/orders"), 2 * calls);
+}
+
+#[test]
+fn a_replaced_call_that_has_sent_its_request_keeps_its_extension() {
+    let stage = Stage::sqlite();
+    let receiver = Receiver::start();
+    let (calls, manifest) = publish_burst(&stage);
+    install(&stage, &receiver, "orders", &manifest, &format!("{POST};\n{COMPUTE}\n{COMPUTE}"));
+    let _relay = stage.relay();
+    assert!(wait_for(PATIENCE, || requests(&receiver, "/orders") == calls));
+
+    install(&stage, &receiver, "orders", &manifest, POST);
+
+    wait_for_count(&stage, "orders", "delivered", calls as u64);
+    assert_eq!(requests(&receiver, "/orders"), calls);
 }
 
 #[test]

@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::blame::{self, Culprit};
+use super::deadline::CallDeadline;
 use super::error::EgressError;
 use super::gateway::{Gateway, Transport};
 use super::last_response::LastResponse;
@@ -41,7 +42,7 @@ pub struct Shared {
     /// All messages of a batch call.
     pub(crate) batch: OnceLock<Arc<[Arc<Claim>]>>,
     pub(crate) pacing: OnceLock<Arc<outboxd_base::plugins::pacing::CallPacing>>,
-    cpu_wait: OnceLock<Arc<dyn CpuWait>>,
+    call_deadline: OnceLock<CallDeadline>,
     /// The call's deadline, before any extension for waiting for a CPU core.
     pub ends: Instant,
     pub deadline: Duration,
@@ -77,12 +78,6 @@ pub struct Shared {
     pub(crate) target_status: Arc<Mutex<TargetStatus>>,
 }
 
-/// The time that a call has waited for a CPU core, which extends its deadline.
-#[doc(hidden)]
-pub trait CpuWait: Send + Sync {
-    fn waited(&self) -> Duration;
-}
-
 impl Deref for CallEgress {
     type Target = Shared;
 
@@ -107,7 +102,7 @@ impl CallEgress {
             recipient,
             batch: OnceLock::new(),
             pacing: OnceLock::new(),
-            cpu_wait: OnceLock::new(),
+            call_deadline: OnceLock::new(),
             ends: Instant::now() + limits.deadline,
             deadline: limits.deadline,
             requests_left: AtomicU32::new(limits.requests),
@@ -140,14 +135,13 @@ impl CallEgress {
     }
 
     #[doc(hidden)]
-    pub fn set_cpu_wait(&self, wait: Arc<dyn CpuWait>) {
-        self.cpu_wait.get_or_init(|| wait);
+    pub fn set_call_deadline(&self, deadline: CallDeadline) {
+        self.call_deadline.get_or_init(|| deadline);
     }
 
-    /// Returns when the call times out.
     #[doc(hidden)]
-    pub fn extended_deadline(&self) -> Instant {
-        self.ends + self.cpu_wait.get().map_or(Duration::ZERO, |wait| wait.waited())
+    pub fn call_deadline(&self) -> &CallDeadline {
+        self.call_deadline.get_or_init(|| CallDeadline::fixed(self.ends))
     }
 
     /// Returns the messages of the call.

@@ -6,6 +6,7 @@
 pub(crate) mod blame;
 pub(crate) mod budget;
 pub(crate) mod content;
+pub(crate) mod deadline;
 pub(crate) mod error;
 pub(crate) mod exchanges;
 pub(crate) mod findings;

@@ -43,7 +43,7 @@ impl CallEgress {
         let pacing = self.pacing.get()?;
         let message = self.claim.as_ref().filter(|_| self.batch.get().is_none()).map(|claim| &claim.message);
         let to = to(message.and_then(|message| message.key.as_deref()));
-        let ends = self.extended_deadline();
+        let ends = self.call_deadline().at();
         let left = until.unwrap_or(ends).min(ends).saturating_duration_since(Instant::now());
         Some(pacing.begin(to, is_write, left / 2).await)
     }

@@ -38,7 +38,7 @@ impl CallEgress {
             ticket.mark_as_buffered();
         }
         let method = ticket.method().clone();
-        let waits = Waits::new(Timeouts { total, ..Timeouts::default() }, self.deadline, self.extended_deadline());
+        let waits = Waits::new(Timeouts { total, ..Timeouts::default() }, self.deadline, self.call_deadline().at());
         let body = Full::new(body).map_err(|never| match never {}).boxed_unsync();
         let (mut head, body) = self.send(ticket, body, waits).await?.into_parts();
         let may_be_cut = is_receipt(&method, head.status);

@@ -8,11 +8,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep};
 
 use super::connection::Connection;
 use super::idle::{IdleSet, Owner};
 use super::resend::IDLE_MAX_WITHOUT_RESEND;
+use crate::call::deadline::CallDeadline;
 use crate::guard::destination::Destination;
 
 /// Each connection is a file, and a process may have only 1,024 files by default.
@@ -93,14 +94,23 @@ impl Pool {
     }
 
     /// Takes a connection back after its upload and the head of the response. Most bodies arrive with their head; a task
-    /// reads the others, until the body is dropped or the time `ends`.
-    pub(crate) fn put_back(self: &Arc<Self>, destination: Destination, mut connection: Connection, ends: Instant) {
+    /// reads the others, until the body is dropped or the deadline passes.
+    pub(crate) fn put_back(
+        self: &Arc<Self>,
+        destination: Destination,
+        mut connection: Connection,
+        deadline: CallDeadline,
+    ) {
         if connection.is_idle() {
             self.keep(destination, connection);
         } else if !connection.is_closed() {
             let pool = self.clone();
             tokio::spawn(async move {
-                if timeout_at(ends, connection.finish()).await.is_ok() && connection.is_idle() {
+                tokio::select! {
+                    () = connection.finish() => {}
+                    () = deadline.passed() => return,
+                }
+                if connection.is_idle() {
                     pool.keep(destination, connection);
                 }
             });
@@ -140,7 +150,11 @@ mod tests {
         tokio::time::pause();
         let (pool, destination) =
             (Pool::new(Arc::default()), Destination::of(&"http://a.test".parse().unwrap()).unwrap());
-        pool.put_back(destination.clone(), Connection::over(Carrier::Plain(tcp)).await.unwrap(), Instant::now());
+        pool.put_back(
+            destination.clone(),
+            Connection::over(Carrier::Plain(tcp)).await.unwrap(),
+            CallDeadline::fixed(Instant::now()),
+        );
         (pool, destination, listener)
     }
 
@@ -150,7 +164,7 @@ mod tests {
         let mut seconds = 0;
 
         while let Some(used) = pool.take(&destination, true).filter(|_| seconds < 60) {
-            pool.put_back(destination.clone(), used, Instant::now());
+            pool.put_back(destination.clone(), used, CallDeadline::fixed(Instant::now()));
             tokio::time::advance(Duration::from_secs(1)).await;
             seconds += 1;
         }
@@ -162,7 +176,7 @@ mod tests {
     async fn a_request_that_cannot_be_resent_takes_only_a_connection_that_was_just_used() {
         let (pool, destination, _listener) = pool().await;
         let used = pool.take(&destination, false).unwrap();
-        pool.put_back(destination.clone(), used, Instant::now());
+        pool.put_back(destination.clone(), used, CallDeadline::fixed(Instant::now()));
 
         tokio::time::advance(IDLE_MAX_WITHOUT_RESEND).await;
 

@@ -127,8 +127,8 @@ impl CallEgress {
                     Box::pin(early_response::finish_upload(&mut connection, response, download_left, waits)).await?;
             }
             if is_reusable && !connection.is_uploading() {
-                // The deadline may be extended further while the guest reads the body.
-                pool.put_back(destination.clone(), connection, self.extended_deadline() + self.deadline);
+                // The call must time out first, or it would blame its target for the closed connection.
+                pool.put_back(destination.clone(), connection, self.call_deadline().later_by(self.deadline));
             }
             return Ok(response);
         }

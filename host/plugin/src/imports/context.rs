@@ -1,7 +1,7 @@
 //! The interface `context`: facts about the current attempt, pausing its key, and checkpoints.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use outboxd_core::Checkpoint;
 
@@ -32,7 +32,7 @@ impl Host for CallState {
     }
 
     fn deadline_ms(&mut self) -> wasmtime::Result<u64> {
-        let left = self.call.bounds.extended_deadline().saturating_duration_since(Instant::now());
+        let left = self.call.bounds.deadline.time_left();
         Ok(u64::try_from(left.as_millis()).unwrap_or(u64::MAX))
     }
 

@@ -91,7 +91,7 @@ impl WasiHttpHooks for EgressHooks {
             between_bytes: options.between_bytes_timeout,
             total: None,
         };
-        let waits = Waits::new(timeouts, call.deadline, call.extended_deadline());
+        let waits = Waits::new(timeouts, call.deadline, call.call_deadline().at());
         Box::new(async move {
             let body = if has_body { UploadBody::new(pieces, length).boxed_unsync() } else { empty() };
             let response = call.send(ticket, body, waits).await.map_err(|error| to_wasi(&error))?;

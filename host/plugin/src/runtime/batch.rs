@@ -3,12 +3,11 @@
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
 use futures::FutureExt;
 use outboxd_base::plugins::CallControl;
 use outboxd_core::{Blame, Claim, Clues, Outcome};
-use outboxd_egress::Gateway;
+use outboxd_egress::{CallDeadline, Gateway};
 use wasmtime::component::ComponentExportIndex;
 
 use super::batch_handler::{BatchHandler, NO_BATCH_HANDLER};
@@ -120,8 +119,8 @@ async fn call(
 ) -> BatchReport {
     let (setup, allowed) = (&code.setup, code.setup.limits.deadline);
     let bounds = CallBounds {
+        deadline: CallDeadline::after(allowed, cpu.clone()),
         cpu,
-        deadline: Instant::now() + allowed,
         stop: control.stop.clone(),
         pacing: control.pacing.clone(),
     };

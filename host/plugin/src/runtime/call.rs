@@ -12,7 +12,7 @@ use outboxd_base::plugins::CallControl;
 use outboxd_base::plugins::pacing::Paced;
 use outboxd_core::failure::Contacts;
 use outboxd_core::{Claim, Draft, Outcome, Target};
-use outboxd_egress::{Gateway, SentKeys, Transcripts};
+use outboxd_egress::{CallDeadline, Gateway, SentKeys, Transcripts};
 use tokio_util::sync::CancellationToken;
 use wasmtime::Store;
 use wasmtime::component::Instance as Started;
@@ -124,8 +124,7 @@ async fn call(
     gateway: Option<Arc<Gateway>>,
 ) -> Report {
     let setup = &code.setup;
-    let started = Instant::now();
-    let deadline = started + setup.limits.deadline;
+    let deadline = CallDeadline::after(setup.limits.deadline, cpu.clone());
     let bounds = CallBounds { cpu, deadline, stop: control.stop, pacing: control.pacing };
     let input = CallInput {
         claim: Some(claim.clone()),
@@ -151,9 +150,8 @@ async fn call(
         });
         run(sandbox, work, host_call, &bounds).await
     };
-    let allowed = deadline.saturating_duration_since(started);
     let has_answered = matches!(ended, Ended::Answered(_));
-    let report = report(&mut instance.store, ended, &bounds, code, allowed);
+    let report = report(&mut instance.store, ended, &bounds, code, setup.limits.deadline);
     // An instance that was refused something gets no other message.
     if has_answered
         && !is_dry_run
@@ -196,7 +194,7 @@ async fn run_once<T>(
     work: impl for<'a> FnOnce(&'a mut Store<CallState>, Started) -> BoxFuture<'a, wasmtime::Result<T>>,
 ) -> Result<T, String> {
     let setup = &code.setup;
-    let deadline = Instant::now() + setup.limits.deadline;
+    let deadline = CallDeadline::after(setup.limits.deadline, cpu.clone());
     let bounds = CallBounds { cpu, deadline, stop: CancellationToken::new(), pacing: None };
     let input = CallInput {
         claim: None,
@@ -240,16 +238,9 @@ pub(super) async fn run(
             Ok(Err(error)) => Ended::Failed(error),
             Err(panic) => Ended::Panicked(panic_text(panic.as_ref())),
         },
-        () = timed_out(bounds) => Ended::TimedOut,
+        () = bounds.deadline.passed() => Ended::TimedOut,
         () = bounds.stop.cancelled() => Ended::Stopped,
         Some(()) = OptionFuture::from(bounds.pacing.as_ref().map(|pacing| pacing.held_back())) => Ended::Stopped,
-    }
-}
-
-async fn timed_out(bounds: &CallBounds) {
-    while tokio::time::Instant::now() < bounds.extended_deadline().into() {
-        // A guest that uses up its task's budget in every poll must not keep the timer from firing.
-        tokio::task::unconstrained(tokio::time::sleep_until(bounds.extended_deadline().into())).await;
     }
 }
 

@@ -11,7 +11,7 @@ use outboxd_base::plugins::CallControl;
 use outboxd_base::plugins::pacing::CallPacing;
 use outboxd_base::redact::Redactor;
 use outboxd_core::{Claim, Lineage, Message, Subscription, TopicPattern};
-use outboxd_egress::{CallEgress, CpuWait, Gateway, SendIds, SentKeys};
+use outboxd_egress::{CallDeadline, CallEgress, Gateway, SendIds, SentKeys};
 use tokio_util::sync::CancellationToken;
 use wasmtime::component::ResourceTable;
 use wasmtime::{StoreContextMut, UpdateDeadline};
@@ -167,7 +167,7 @@ impl Call {
         let order_check = setup.order_check.clone().filter(|_| Arc::ptr_eq(&gateway, &setup.gateway));
         let CallInput { claim, batch, bounds, checkpoints, outbox, recipient } = input;
         let egress = CallEgress::new(gateway, &setup.limits, redactor, claim.clone(), recipient);
-        egress.set_cpu_wait(bounds.cpu.clone());
+        egress.set_call_deadline(bounds.deadline.clone());
         if let Some(pacing) = &bounds.pacing {
             egress.set_pacing(pacing.clone());
         }
@@ -196,7 +196,7 @@ impl Call {
 #[derive(Clone)]
 pub(crate) struct CallBounds {
     pub(crate) cpu: Arc<CpuMeter>,
-    pub(crate) deadline: Instant,
+    pub(crate) deadline: CallDeadline,
     pub(crate) stop: CancellationToken,
     pub(crate) pacing: Option<Arc<CallPacing>>,
 }
@@ -214,19 +214,13 @@ pub(crate) enum Interrupt {
 }
 
 impl CallBounds {
-    /// Returns when the call times out. Waiting for a core doesn't count, or a burst of calls that share the cores would
-    /// all time out after they have sent their requests.
-    pub(crate) fn extended_deadline(&self) -> Instant {
-        self.deadline + self.cpu.waited()
-    }
-
     /// Runs at each tick while the guest computes.
     fn must_stop(&self, diagnostics: &Diagnostics) -> Option<Interrupt> {
         if self.stop.is_cancelled() {
             Some(Interrupt::Stop)
         } else if self.cpu.is_spent() && !diagnostics.awaits_place(&self.cpu) {
             Some(Interrupt::Cpu)
-        } else if Instant::now() >= self.extended_deadline() {
+        } else if self.deadline.time_left().is_zero() {
             Some(Interrupt::Deadline)
         } else {
             None
@@ -294,7 +288,7 @@ impl CallState {
     /// Returns whether this call of a replaced version only runs on its extension, and can be repeated safely. A version
     /// that loops would otherwise keep its slots from the fixed one until each call has used up its CPU limit.
     fn delays_next_version(&self) -> bool {
-        self.is_replaced.load(Relaxed) && Instant::now() >= self.call.bounds.deadline && !self.call.egress.had_effects()
+        self.is_replaced.load(Relaxed) && self.call.bounds.deadline.needs_extension() && !self.call.egress.had_effects()
     }
 
     /// Decides at each epoch tick whether the guest continues.

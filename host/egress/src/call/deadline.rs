@@ -1,0 +1,85 @@
+//! When a call times out. Waiting for a CPU core doesn't count, or a burst of calls that share the cores would all time out
+//! after they have sent their requests.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+
+/// Measures the time that a call has waited for a CPU core.
+pub trait CpuWait: Send + Sync {
+    fn waited(&self) -> Duration;
+}
+
+/// The deadline of one call, which its guest and its connections share.
+#[derive(Clone)]
+pub struct CallDeadline {
+    initial: Instant,
+    cpu: Option<Arc<dyn CpuWait>>,
+}
+
+impl CallDeadline {
+    /// For a call that starts now.
+    pub fn after(allowed: Duration, cpu: Arc<dyn CpuWait>) -> Self {
+        CallDeadline { initial: Instant::now() + allowed, cpu: Some(cpu) }
+    }
+
+    /// For requests that no guest makes.
+    pub(crate) fn fixed(initial: Instant) -> Self {
+        CallDeadline { initial, cpu: None }
+    }
+
+    /// Returns a deadline that stays this much after this one.
+    pub(crate) fn later_by(&self, margin: Duration) -> Self {
+        CallDeadline { initial: self.initial + margin, cpu: self.cpu.clone() }
+    }
+
+    /// Returns the deadline with its extension so far.
+    pub fn at(&self) -> Instant {
+        self.initial + self.cpu.as_ref().map_or(Duration::ZERO, |cpu| cpu.waited())
+    }
+
+    pub fn time_left(&self) -> Duration {
+        self.at().saturating_duration_since(Instant::now())
+    }
+
+    /// Returns whether the call would have timed out without an extension.
+    pub fn needs_extension(&self) -> bool {
+        Instant::now() >= self.initial
+    }
+
+    /// Waits until the call times out.
+    pub async fn passed(&self) {
+        while !self.time_left().is_zero() {
+            // A guest that uses up its task's budget in every poll must not keep the timer from firing.
+            tokio::task::unconstrained(sleep_until(self.at())).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Waits for a core for its first minute.
+    struct Starved(Instant);
+
+    impl CpuWait for Starved {
+        fn waited(&self) -> Duration {
+            self.0.elapsed().min(Duration::from_secs(60))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timer_follows_extensions_that_come_after_its_start() {
+        let started = Instant::now();
+        let deadline = CallDeadline::after(Duration::from_secs(15), Arc::new(Starved(started)));
+        let later = deadline.later_by(Duration::from_secs(5));
+
+        deadline.passed().await;
+        assert_eq!(started.elapsed().as_secs(), 75);
+
+        later.passed().await;
+        assert_eq!(started.elapsed().as_secs(), 80);
+    }
+}

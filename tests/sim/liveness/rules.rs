@@ -11,6 +11,7 @@ use super::MINUTE;
 use super::plan::{CALM, Kind, Plan, Trouble};
 
 const FIRST_ATTEMPT_WITHIN: Duration = Duration::from_secs(5);
+const PROBE_EVERY: Duration = Duration::from_secs(15);
 /// The table stores whole milliseconds.
 const ROUNDING: Duration = Duration::from_millis(50);
 
@@ -142,16 +143,16 @@ impl Journal {
         }
         let (Some(jitter), Some(first)) = (self.plan.jitter, message.calls.first()) else { return 0 };
         let policy = self.plan.policy();
-        let plain = |attempt: u32| -> Duration {
-            first.at
-                + (1..attempt)
-                    .map(|before| policy.backoff.delay(Attempt(before), Jitter::new(jitter)))
-                    .sum::<Duration>()
-        };
-        // The head of an ordered key is its only probe, so it may get several attempts ahead before its final one.
-        let is_ordered = matches!(self.plan.order, Order::ByKey { .. });
-        for call in message.calls.iter().filter(|call| !is_ordered || call.attempt == policy.max_attempts) {
-            let earliest = plain(if call.attempt == policy.max_attempts { call.attempt } else { call.attempt - 1 });
+        let delays = |attempt| (1..attempt).map(|before| policy.backoff.delay(Attempt(before), Jitter::new(jitter)));
+        let plain = |attempt: u32| first.at + delays(attempt).sum::<Duration>();
+        // The head of an ordered key is its only probe, so it waits at most for half of the outage so far.
+        let next_probe = |outage: Duration, delay: Duration| outage + delay.min(PROBE_EVERY.max(outage / 2));
+        for call in &message.calls {
+            let earliest = match self.plan.order {
+                _ if call.attempt == policy.max_attempts => plain(call.attempt),
+                Order::ByKey { .. } => first.at + delays(call.attempt - 1).fold(Duration::ZERO, next_probe),
+                _ => plain(call.attempt - 1),
+            };
             assert!(
                 call.at + ROUNDING >= earliest,
                 "attempt {} came sooner than its policy implies: {message:?}",

@@ -15,6 +15,12 @@ pub fn right_form(cli: Command, args: &[OsString], error: &Error) -> Option<Stri
     let invoke = "outboxd plugin invoke FILE --payload '{}'";
     match (path(cli.clone(), args).as_str(), error.kind()) {
         ("", ErrorKind::InvalidSubcommand) => other_command(&cli, context(ContextKind::InvalidSubcommand)),
+        ("migrate", ErrorKind::UnknownArgument) if context(ContextKind::InvalidArg) == "up" => {
+            Some("to apply every migration, use \"outboxd migrate\"".into())
+        }
+        ("replay", ErrorKind::ValueValidation) if context(ContextKind::InvalidArg).starts_with("--state") => {
+            Some("there is no state \"failed\"; to send dead letters again, use \"outboxd redrive\"".into())
+        }
         ("publish", ErrorKind::UnknownArgument) if is_payload => {
             Some("the payload needs --payload before it: outboxd publish TOPIC --payload '{}'".into())
         }
@@ -69,6 +75,8 @@ mod tests {
             ("outboxd --config a.toml start --once", "\"outboxd run\""),
             ("outboxd retry-now", "\"outboxd messages retry-now\""),
             ("outboxd test", "\"outboxd endpoints test\" or \"outboxd plugin test\""),
+            ("outboxd migrate up", "\"outboxd migrate\""),
+            ("outboxd replay --state failed", "\"outboxd redrive\""),
             ("outboxd publish orders {}", "outboxd publish TOPIC --payload '{}'"),
             ("outboxd publish --key k orders [1] --json", "outboxd publish TOPIC --payload '{}'"),
             ("outboxd plugin invoke orders", "outboxd plugin invoke FILE --payload '{}'"),

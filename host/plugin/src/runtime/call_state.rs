@@ -294,6 +294,7 @@ impl CallState {
     /// Decides at each epoch tick whether the guest continues.
     pub(crate) fn on_tick(mut store: StoreContextMut<'_, CallState>) -> wasmtime::Result<UpdateDeadline> {
         let state = store.data_mut();
+        state.call.bounds.cpu.start_slice();
         state.call.interrupted = state
             .call
             .bounds

@@ -38,7 +38,7 @@ struct Slices {
     waited: Duration,
 }
 
-/// One poll of a call.
+/// One poll of a call, or its part up to an epoch tick.
 #[derive(Clone, Copy, Debug)]
 struct Slice {
     began: Instant,
@@ -82,13 +82,31 @@ impl CpuMeter {
     pub(crate) fn measure<F: Future + Unpin>(&self, mut future: F) -> impl Future<Output = F::Output> + Unpin {
         poll_fn(move |cx| {
             self.stop_waiting();
-            let slice = Slice::begin();
-            self.slices.lock().running = Some(slice);
+            self.start_slice();
             let polled = future.poll_unpin(cx);
-            let mut slices = self.slices.lock();
-            (slices.ended, slices.running) = (slices.ended + slice.spent(), None);
+            self.slices.lock().end_slice();
             polled
         })
+    }
+
+    /// Ends the running slice and starts another, which brings the time waited up to date. Only the call itself may use this.
+    pub(crate) fn start_slice(&self) {
+        let mut slices = self.slices.lock();
+        slices.end_slice();
+        slices.running = Some(Slice::begin());
+    }
+}
+
+impl Slices {
+    /// A poll never blocks, so whenever it wasn't computing, another thread or process had its core.
+    fn end_slice(&mut self) {
+        let Some(slice) = self.running.take() else { return };
+        let lasted = slice.began.elapsed();
+        let spent = slice.spent();
+        self.ended += spent;
+        self.waited += lasted.saturating_sub(spent);
+        // A call that was woken during its poll waits from now on.
+        self.waiting_since = self.waiting_since.map(|_| slice.began + lasted);
     }
 }
 
@@ -151,6 +169,7 @@ mod tests {
         meter.measure(pin!(async { std::thread::sleep(Duration::from_millis(60)) })).await;
 
         assert!(!meter.is_spent());
+        assert!(meter.waited() >= Duration::from_millis(40));
     }
 
     #[tokio::test]

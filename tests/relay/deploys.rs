@@ -150,7 +150,8 @@ fn a_single_run_delivers_while_another_plugin_loads_and_can_be_stopped() {
 #[test]
 #[ignore = "needs Linux namespaces"]
 fn a_cache_that_is_noexec_full_or_read_only_stops_no_plugin() {
-    let stage = Stage::any();
+    // In its user namespace, the relay may not open the socket of a server that runs as another user.
+    let stage = Stage::sqlite();
     write(&stage.plugins().join("orders.toml"), "component = 'builtin:print'");
     let cache = stage.path().join("cache");
     fs::create_dir(&cache).unwrap();

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement, Transition};
-use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use outboxd_store::{ClaimTerms, Due, OutboxEndpoints, SleeperPage, StoreError, Wake};
 use tokio::sync::watch;
 
@@ -137,8 +137,8 @@ impl DeliveryStore for Observed {
         self.inner.saved(held).await
     }
 
-    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
-        self.inner.live_topics().await
+    async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, StoreError> {
+        self.inner.live_topics(scan).await
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {

@@ -11,7 +11,7 @@ use outboxd_core::{
     Admission, Checkpoint, Claim, Held, Lane, LeaseStatus, MessageId, Order, Outcome, RetryPolicy, Settlement,
 };
 use outboxd_relay::delivery::RelayOptions;
-use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use outboxd_store::{
     ClaimTerms, Due, MemoryMessage, MemoryStore, OutboxAdmin, OutboxEndpoints, SleeperPage, StoreError, Wake,
 };
@@ -133,8 +133,8 @@ impl DeliveryStore for Watched {
         self.store.saved(held).await
     }
 
-    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
-        self.store.live_topics().await
+    async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, StoreError> {
+        self.store.live_topics(scan).await
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
-use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use outboxd_store::{ClaimTerms, Due, MemoryMessage, MemoryStore, OutboxEndpoints, SleeperPage, StoreError, Wake};
 use tokio::time::sleep;
 
@@ -95,9 +95,9 @@ impl DeliveryStore for Database {
         self.store.saved(held).await
     }
 
-    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
+    async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, StoreError> {
         self.statement(None).await;
-        self.store.live_topics().await
+        self.store.live_topics(scan).await
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {

@@ -96,3 +96,22 @@ fn a_relay_that_starts_among_dead_entries_soon_claims_behind_them() {
 
     assert_eq!(bounds.starts([&topic].into_iter()), oldest);
 }
+
+#[test]
+fn a_relay_that_never_gets_a_message_skips_the_dead_entries_of_the_others() {
+    let mut bounds = DueBounds::default();
+    let began = Instant::now();
+    let at = |time| Position { due_us: micros(time), id: MessageId(Uuid::nil()) };
+    let mut sweeps = 0;
+
+    for now in (0..100).map(|step| STEP * step) {
+        let poll = bounds.plan(began + now);
+        let oldest = Starts([("busy".into(), at(now)), ("idle".into(), at(3600 * SECOND))].into());
+        let took = if poll.is_sweep() { SECOND } else { Duration::from_micros(300) };
+        bounds.polled(&poll, Polled { oldest: &oldest, now_us: micros(now), began: began + now, took });
+        sweeps += u32::from(poll.is_sweep());
+    }
+
+    assert!(sweeps <= 5, "{sweeps} sweeps");
+    assert_eq!(Vec::from_iter(bounds.cheapest().starts.0.into_keys()), ["busy".into()]);
+}

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_core::failure::Position;
 use outboxd_core::{Checkpoint, Held, Lane, LeaseStatus, MessageId, Settlement};
-use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use outboxd_store::{ClaimTerms, Due, MemoryStore, OutboxEndpoints, SleeperPage, StoreError, Wake};
 use tokio::time::{Instant, sleep};
 
@@ -337,9 +337,9 @@ impl DeliveryStore for FaultyStore {
         Ok(self.write(released, notes, Statement::Release).await?.statuses)
     }
 
-    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
+    async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, StoreError> {
         let answer = self.travel(What::Read).await?;
-        self.answer(answer, self.inner.live_topics().await?).await
+        self.answer(answer, self.inner.live_topics(scan).await?).await
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {

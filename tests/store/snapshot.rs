@@ -3,6 +3,8 @@
 use std::time::{Duration, Instant};
 
 use outboxd_core::{OnDead, Order, Transition};
+use outboxd_store::adapt;
+use outboxd_store::delivery::Scan;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::stage::PATIENCE;
 
@@ -41,6 +43,7 @@ async fn messages_and_keys_before_the_bound_are_claimed_while_a_snapshot_is_open
     store.execute(&format!("{}; update outbox set state = 'delivered'", fill(40_000))).await.unwrap();
     store.execute(&fill(2000)).await.unwrap();
     store.deliver(Order::None, 2000).await;
+    a_quick_scan_lists_later_messages_unless_they_are_paused(&store).await;
 
     for topic in [TOPIC, "new"] {
         let old = format!("insert into outbox (topic, payload, available_at) values ('{topic}', '1', '2001-01-01')");
@@ -59,6 +62,18 @@ async fn messages_and_keys_before_the_bound_are_claimed_while_a_snapshot_is_open
     );
     store.execute(&held).await.unwrap();
     store.deliver(Order::ByKey { on_dead: OnDead::Block }, 1).await;
+}
+
+async fn a_quick_scan_lists_later_messages_unless_they_are_paused(store: &TestStore) {
+    store.publish_one(draft(TOPIC).delay(Duration::from_secs(3600))).await;
+    let live = async |scan| adapt(store.outbox.clone()).live_topics(scan).await.unwrap();
+
+    assert!(matches!(&live(Scan::Quick).await[..], [(..=-1000, topic)] if topic == TOPIC));
+    assert!(matches!(&live(Scan::Full).await[..], [(..=-3_000_000, topic)] if topic == TOPIC));
+
+    store.admin.pause(TOPIC).await.unwrap();
+    assert_eq!(live(Scan::Quick).await, []);
+    store.admin.resume(TOPIC).await.unwrap();
 }
 
 #[tokio::test]

@@ -87,6 +87,8 @@ pub struct DueBounds {
     near_polls: [Duration; 2],
     swept_at: Option<Instant>,
     far_at: Option<Instant>,
+    /// What the last poll found, unless sweeps are cheap.
+    last_oldest: Option<Starts>,
 }
 
 #[derive(Debug)]
@@ -104,10 +106,21 @@ impl DueBounds {
     pub fn plan(&self, now: Instant) -> Poll {
         let saved = self.saved();
         let is_time = self.swept_at.is_none_or(|at| now >= at + (SPACING * saved).min(SWEEP_EVERY_MAX));
-        if saved < WORTHWHILE || is_time || self.bounded().next().is_none() {
+        if is_time {
             return Poll::sweep();
         }
-        let depth = if self.far_at.is_none_or(|at| now >= at) { Depth::Far } else { Depth::Near };
+        self.poll_at(if self.far_at.is_none_or(|at| now >= at) { Depth::Far } else { Depth::Near })
+    }
+
+    /// Returns a poll for a caller that doesn't claim, and so can leave late commits to the planned ones.
+    pub fn cheapest(&self) -> Poll {
+        self.poll_at(Depth::Near)
+    }
+
+    fn poll_at(&self, depth: Depth) -> Poll {
+        if self.saved() < WORTHWHILE || self.bounded().next().is_none() {
+            return Poll::sweep();
+        }
         let start = |topic: &Topic| topic.start.min(at(topic.seen_us[depth as usize] - LOOK_BACK_US[depth as usize]));
         let starts = self.bounded().map(|(name, topic)| (name.clone(), start(topic).max(Starts::FIRST)));
         Poll { depth, starts: Starts(starts.collect()) }
@@ -124,6 +137,7 @@ impl DueBounds {
                 self.near_polls = self.near_polls.map(|took| took - took / 16);
             }
         }
+        self.count_moved(oldest);
         for (name, topic) in &mut self.topics {
             // Another poll may have found an older message meanwhile.
             if !poll.is_sweep() && poll.starts.0.get(name).is_none_or(|start| topic.start < *start) {
@@ -135,6 +149,18 @@ impl DueBounds {
             let next = Position { id: MessageId(Uuid::from_u128(found.id.0.as_u128().saturating_add(1))), ..found };
             topic.start = if is_skipped { next } else { found };
             topic.seen_us.iter_mut().take(poll.depth as usize + 1).for_each(|seen| *seen = now_us);
+        }
+    }
+
+    /// Counts a message for each topic whose first one has changed. Other relays leave dead entries too, and a relay
+    /// without bounds may be too slow to ever claim a message before they do.
+    fn count_moved(&mut self, oldest: &Starts) {
+        let current = (least(&self.sweeps) >= WORTHWHILE).then(|| oldest.clone());
+        let Some(last) = std::mem::replace(&mut self.last_oldest, current) else { return };
+        for (name, first) in &oldest.0 {
+            if last.0.get(name) != Some(first) && !self.topics.get(name).is_some_and(|topic| self.is_bounded(topic)) {
+                self.claimed(name, 1, false);
+            }
         }
     }
 

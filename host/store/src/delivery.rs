@@ -35,6 +35,15 @@ pub struct Note {
 /// The notes of those results that have one.
 pub type Notes = BTreeMap<MessageId, Note>;
 
+/// How [`DeliveryStore::live_topics`] reads the table. The two differ only while dead rows pile up under an open snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scan {
+    /// Reads all dead rows, which can take seconds.
+    Full,
+    /// Skips those of busy topics. Each of these is listed as due within a second, even if it is empty.
+    Quick,
+}
+
 /// Which of a topic's waiting messages are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Waiting {
@@ -114,7 +123,7 @@ pub trait DeliveryStore: Send + Sync {
 
     /// Lists the topics that are not paused and have a live message, each with the milliseconds for which it has been
     /// due. A negative number is the time until it will be.
-    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError>;
+    async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, StoreError>;
 
     /// Reads a page of a topic's pending messages that are not due yet, soonest first.
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError>;

@@ -2,7 +2,6 @@
 //! poll reads.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use outboxd_core::MessageId;
 use outboxd_core::due_bounds::{DueBounds, Poll, Polled, Starts};
@@ -11,14 +10,13 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use crate::StoreError;
+use crate::delivery::Scan;
 use crate::from_row::from_row;
-use crate::{Due, StoreError};
-
-/// A bounded poll reads only the messages that are due within this time, as in `due_topics.sql`.
-const HORIZON: Duration = Duration::from_secs(1);
 
 from_row! {
-    /// A topic's first unfinished message, or without an ID its first free key. One row has only the time.
+    /// A topic's first unfinished message, or without an ID its first free key or the end of what a bounded poll has
+    /// read. One row has only the time.
     pub(crate) struct OldestRow {
         topic: Option<Vec<u8>>,
         due_us: Option<i64>,
@@ -60,7 +58,9 @@ pub(crate) fn plan(bounds: &Mutex<DueBounds>) -> Poll {
     bounds.lock().plan(Instant::now().into_std())
 }
 
-pub(crate) fn due(poll: &Poll, topics: Vec<(i64, String)>) -> Due {
-    let due = Due::from_iter(topics);
-    Due { next: due.next.into_iter().chain((!poll.is_sweep()).then_some(HORIZON)).min(), ..due }
+pub(crate) fn plan_scan(bounds: &Mutex<DueBounds>, scan: Scan) -> Poll {
+    match scan {
+        Scan::Full => Poll::sweep(),
+        Scan::Quick => bounds.lock().cheapest(),
+    }
 }

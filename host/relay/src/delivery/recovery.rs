@@ -9,7 +9,7 @@ use std::time::Duration;
 use outboxd_base::outage::Outage;
 use outboxd_base::plugins::Plugins;
 use outboxd_core::failure::{Outages, Position, Sleeper, Sleepers, Wait};
-use outboxd_store::delivery::{DeliveryStore, Waiting, WaitingPage};
+use outboxd_store::delivery::{DeliveryStore, Scan, Waiting, WaitingPage};
 use outboxd_store::{SleeperPage, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -153,7 +153,7 @@ impl Recovery {
         end: &CancellationToken,
     ) -> Result<(), StoreError> {
         let live: BTreeMap<String, i64> =
-            store.live_topics().await?.into_iter().map(|(ms, topic)| (topic, ms)).collect();
+            store.live_topics(Scan::Quick).await?.into_iter().map(|(ms, topic)| (topic, ms)).collect();
         for Sweeping { topic, after, within, draining_until } in sweeping {
             let due_ms = live.get(&*topic);
             let is_behind = due_ms.is_some_and(|due_ms| *due_ms >= PAGE_EVERY.as_millis() as i64 / 2);

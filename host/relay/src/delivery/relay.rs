@@ -8,7 +8,7 @@ use outboxd_base::outage::Outage;
 use outboxd_base::plugins::{Plugins, Route};
 use outboxd_core::failure::{Outages, Pick};
 use outboxd_core::{Admission, Order};
-use outboxd_store::delivery::DeliveryStore;
+use outboxd_store::delivery::{DeliveryStore, Scan};
 use outboxd_store::{ClaimTerms, DueTopic, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
@@ -307,7 +307,7 @@ impl Relay {
     async fn read_due(&self, planner: &mut Planner, attempts: &Attempts) -> Result<(), StoreError> {
         let requested_at = Instant::now();
         let mut due = match planner.may_end() {
-            true => self.store.live_topics().await?.into_iter().collect(),
+            true => self.store.live_topics(Scan::Full).await?.into_iter().collect(),
             false => self.store.due_topics().await?,
         };
         if due != Default::default() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use outboxd_base::outage::Outage;
 use outboxd_base::plugins::Plugins;
 use outboxd_core::failure::{Dependency, HOLD_MAX};
-use outboxd_store::delivery::{DeliveryStore, Waiting, WaitingPage};
+use outboxd_store::delivery::{DeliveryStore, Scan, Waiting, WaitingPage};
 use outboxd_store::{SleeperPage, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -70,7 +70,7 @@ impl Waker {
 
     /// Reads the first page of each topic, so that a single run knows what an earlier one has held back.
     pub async fn look_once(&self) -> Result<(), StoreError> {
-        let live = self.store.live_topics().await?;
+        let live = self.store.live_topics(Scan::Quick).await?;
         self.look_in(live.iter().map(|(_, topic)| topic));
         for _ in live.chunks(TOPICS_AT_ONCE) {
             self.read_pages(&Notify::new()).await?;
@@ -115,7 +115,7 @@ impl Waker {
         if pages.is_empty() {
             return Ok(());
         }
-        let live = self.store.live_topics().await?;
+        let live = self.store.live_topics(Scan::Quick).await?;
         let due_ms = BTreeMap::from_iter(live.iter().map(|(due_ms, topic)| (topic.as_str(), *due_ms)));
         let is_behind =
             |name: &str| due_ms.get(name).is_some_and(|due_ms| *due_ms >= PAGE_EVERY.as_millis() as i64 / 2);

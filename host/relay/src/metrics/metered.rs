@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use metrics::{Histogram, Label, counter, histogram};
 use outboxd_core::failure::{Position, Previous};
 use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, Reason, RestCause, Settlement, Transition, one_line};
-use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
+use outboxd_store::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use outboxd_store::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 
 use super::fleet::FleetMetrics;
@@ -218,8 +218,8 @@ impl DeliveryStore for Metered {
         self.inner.release(released, notes).await.inspect(|statuses| self.note(released, notes, statuses))
     }
 
-    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
-        self.inner.live_topics().await
+    async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, StoreError> {
+        self.inner.live_topics(scan).await
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {

@@ -8,7 +8,7 @@ use outboxd_core::failure::{Carryover, Past, Pick, Position, Previous, Sleeper};
 use outboxd_core::{Checkpoint, Claim, Held, Lane, LeaseStatus, MessageId, Settlement};
 
 use super::{Claimed, Note, Notes, OutboxRetries, OutboxStore};
-use crate::delivery::{self, DeliveryStore, Settled, Successors, Waiting, WaitingPage};
+use crate::delivery::{self, DeliveryStore, Scan, Settled, Successors, Waiting, WaitingPage};
 use crate::{ClaimTerms, Due, OutboxEndpoints, SleeperPage, StoreError, Wake};
 
 /// Returns the relay's interface to a store that has the released one.
@@ -106,7 +106,7 @@ impl<S: DeliveryStore> OutboxRetries for S {
     }
 
     async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
-        DeliveryStore::live_topics(self).await
+        DeliveryStore::live_topics(self, Scan::Full).await
     }
 
     async fn wake(&self, topic: &str, messages: &[Position]) -> Result<u64, StoreError> {
@@ -169,7 +169,7 @@ impl DeliveryStore for Foreign {
         }
     }
 
-    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
+    async fn live_topics(&self, _: Scan) -> Result<Vec<(i64, String)>, StoreError> {
         if let Some(store) = self.0.retries() {
             return store.live_topics().await;
         }

@@ -15,7 +15,7 @@ use super::keys::KeyName;
 use super::{MemoryStore, Row, Table, is_live};
 use crate::change::Change;
 use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
-use crate::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
+use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use crate::effects::Effects;
 use crate::key_updates::KeyUpdate;
 use crate::lookahead::Edge;
@@ -28,7 +28,7 @@ use crate::{ClaimTerms, Due, SleeperPage, StoreError, Wake};
 #[async_trait]
 impl DeliveryStore for MemoryStore {
     async fn due_topics(&self) -> Result<Due, StoreError> {
-        Ok(self.live_topics().await?.into_iter().collect())
+        Ok(self.live_topics(Scan::Full).await?.into_iter().collect())
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -90,7 +90,7 @@ impl DeliveryStore for MemoryStore {
         true
     }
 
-    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
+    async fn live_topics(&self, _: Scan) -> Result<Vec<(i64, String)>, StoreError> {
         let table = self.table();
         let now = table.now();
         let messages = table.rows.values().filter(|row| is_live(row.state)).map(|row| (&row.topic, row.available_at));

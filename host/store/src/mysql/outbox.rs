@@ -18,7 +18,7 @@ use super::privileges;
 use super::turns::{Locked, hex, start, update_keys};
 use crate::change::{Change, DELETED};
 use crate::claiming::claim;
-use crate::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
+use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use crate::effects::{Effects, lease_status, saved};
 use crate::invalid_topics::{self, without_invalid};
 use crate::key_updates::KeyUpdate;
@@ -34,7 +34,7 @@ const ENTRIES_MAX: usize = 100;
 impl DeliveryStore for MySql {
     async fn due_topics(&self) -> Result<Due, StoreError> {
         let poll = polling::plan(&self.claim_state.bounds);
-        Ok(polling::due(&poll, self.poll(&poll).await?))
+        Ok(self.poll(&poll).await?.into_iter().collect())
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -89,8 +89,8 @@ impl DeliveryStore for MySql {
         true
     }
 
-    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
-        self.poll(&Poll::sweep()).await
+    async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, StoreError> {
+        self.poll(&polling::plan_scan(&self.claim_state.bounds, scan)).await
     }
 
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {

@@ -16,7 +16,7 @@ use super::{Postgres, claimed};
 use crate::change::{Change, only_deletes};
 use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
 use crate::database::{Database, query};
-use crate::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
+use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use crate::effects::{Effects, lease_status, saved};
 use crate::lookahead::Edge;
 use crate::polling;
@@ -28,7 +28,7 @@ use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
 impl DeliveryStore for Postgres {
     async fn due_topics(&self) -> Result<Due, StoreError> {
         let poll = polling::plan(&self.claim_state.bounds);
-        Ok(polling::due(&poll, self.poll(&poll).await?))
+        Ok(self.poll(&poll).await?.into_iter().collect())
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -101,8 +101,8 @@ impl DeliveryStore for Postgres {
         true
     }
 
-    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
-        self.poll(&Poll::sweep()).await
+    async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, StoreError> {
+        self.poll(&polling::plan_scan(&self.claim_state.bounds, scan)).await
     }
 
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {

@@ -17,7 +17,7 @@ use super::turns::{FAILURES_MAX, arrange_keys, lanes_json, start_columns};
 use crate::change::{Change, only_deletes};
 use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
 use crate::database::{Database, query};
-use crate::delivery::{Claimed, DeliveryStore, Notes, Settled, Successors, Waiting, WaitingPage};
+use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
 use crate::effects::{Effects, lease_status, saved};
 use crate::invalid_topics::{self, without_invalid};
 use crate::key_updates::KeyUpdate;
@@ -29,7 +29,7 @@ use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
 #[async_trait]
 impl DeliveryStore for Sqlite {
     async fn due_topics(&self) -> Result<Due, StoreError> {
-        Ok(self.live_topics().await?.into_iter().collect())
+        Ok(self.live_topics(Scan::Full).await?.into_iter().collect())
     }
 
     async fn renew(&self, held: &[Held], lease: Duration) -> Result<Vec<LeaseStatus>, StoreError> {
@@ -88,7 +88,7 @@ impl DeliveryStore for Sqlite {
         true
     }
 
-    async fn live_topics(&self) -> Result<Vec<(i64, String)>, StoreError> {
+    async fn live_topics(&self, _: Scan) -> Result<Vec<(i64, String)>, StoreError> {
         let sql = AssertSqlSafe(self.sql.due_topics.clone());
         let rows: Vec<(Vec<u8>, i64)> =
             self.read(move |connection| Box::pin(sqlx::query_as(sql).fetch_all(connection))).await?;

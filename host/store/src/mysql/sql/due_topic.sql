@@ -1,5 +1,5 @@
 -- The part of due_topics.sql for topic ?1, from start.sql ?2 and ?3 microseconds since the epoch until a second from now: each
--- claim leaves a dead entry at the end of its lease.
+-- claim leaves a dead entry at the end of its lease. The last row stands for anything that is due after that second.
 union all
 (
     select m.topic, m.available_at, m.id
@@ -21,3 +21,5 @@ union all
     order by k.topic, k.is_free, k.free_at
     limit 1
 )
+union all
+select cast(?1 as binary), utc_timestamp(6) + interval 1 second, null

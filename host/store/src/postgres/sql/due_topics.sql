@@ -84,6 +84,9 @@ due as (
             order by k.free_at
             limit 1
         )
+        -- Anything may be due after that second.
+        union all
+        select now() + interval '1 second', null
     ) as oldest
     union all
     select free_topics.topic, oldest.free_at, null

@@ -103,7 +103,6 @@ fn a_message_that_breaks_its_batch_dies_alone_and_does_not_park_the_plugin() {
     for (id, words) in [
         (&first[0], "a bad row"),
         (&first[2], "2 outcomes for a batch of 1"),
-        // On a busy machine, the deadline ends before the CPU budget.
         (&first[7], "(limits."),
     ] {
         let dead = stage.wait_until(id, "dead");

@@ -19,12 +19,12 @@ pub struct CallDeadline {
 }
 
 impl CallDeadline {
-    /// For a call that starts now.
+    /// Returns the deadline of a call that starts now.
     pub fn after(allowed: Duration, cpu: Arc<dyn CpuWait>) -> Self {
         CallDeadline { initial: Instant::now() + allowed, cpu: Some(cpu) }
     }
 
-    /// For requests that no guest makes.
+    /// Returns a deadline without extensions, for requests that no guest makes.
     pub(crate) fn fixed(initial: Instant) -> Self {
         CallDeadline { initial, cpu: None }
     }

@@ -229,7 +229,8 @@ pub(super) async fn run(
     bounds: &CallBounds,
 ) -> Ended {
     let _ticking = sandbox.ticker.ticking();
-    let work = AssertUnwindSafe(host_call.beside(bounds.cpu.measure(work))).catch_unwind();
+    let work = pin!(host_call.beside(bounds.cpu.measure(work)));
+    let work = AssertUnwindSafe(bounds.cpu.count_preemption(work)).catch_unwind();
     tokio::select! {
         // The guest goes first: while it computes, its own interrupt tells more than a drop.
         biased;

@@ -89,6 +89,22 @@ impl CpuMeter {
         })
     }
 
+    /// Counts the time for which the polls of `future` were preempted, without charging them. This covers the host's work
+    /// for a call, such as TLS.
+    pub(crate) fn count_preemption<F: Future + Unpin>(&self, mut future: F) -> impl Future<Output = F::Output> + Unpin {
+        poll_fn(move |cx| {
+            self.stop_waiting();
+            let before = self.waited();
+            let slice = Slice::begin();
+            let polled = future.poll_unpin(cx);
+            let preempted = slice.began.elapsed().saturating_sub(slice.spent());
+            // The guest's slices within this poll have added their part.
+            let mut slices = self.slices.lock();
+            slices.waited = slices.waited.max(before + preempted);
+            polled
+        })
+    }
+
     /// Ends the running slice and starts another, which brings the time waited up to date. Only the call itself may use this.
     pub(crate) fn start_slice(&self) {
         let mut slices = self.slices.lock();
@@ -98,7 +114,7 @@ impl CpuMeter {
 }
 
 impl Slices {
-    /// A poll never blocks, so whenever it wasn't computing, another thread or process had its core.
+    /// A poll doesn't wait for a target, so the time in which it didn't compute counts as waiting for a core.
     fn end_slice(&mut self) {
         let Some(slice) = self.running.take() else { return };
         let lasted = slice.began.elapsed();
@@ -170,6 +186,23 @@ mod tests {
 
         assert!(!meter.is_spent());
         assert!(meter.waited() >= Duration::from_millis(40));
+    }
+
+    #[tokio::test]
+    async fn the_hosts_work_is_not_charged_and_its_preemption_counts_once() {
+        let meter = CpuMeter::new(Duration::from_millis(20));
+        let preempt = || std::thread::sleep(Duration::from_millis(50));
+        let work = async {
+            compute(Duration::from_millis(25));
+            preempt();
+            meter.measure(pin!(async { preempt() })).await;
+        };
+        let started = Instant::now();
+
+        meter.count_preemption(pin!(work)).await;
+
+        assert!(!meter.is_spent());
+        assert!((Duration::from_millis(80)..started.elapsed()).contains(&meter.waited()));
     }
 
     #[tokio::test]

@@ -112,7 +112,7 @@ impl DueBounds {
         self.poll_at(if self.far_at.is_none_or(|at| now >= at) { Depth::Far } else { Depth::Near })
     }
 
-    /// Returns a poll for a caller that doesn't claim, and so can leave late commits to the planned ones.
+    /// Returns a poll for a caller that doesn't claim. It may miss late commits, which [`DueBounds::plan`] finds.
     pub fn cheapest(&self) -> Poll {
         self.poll_at(Depth::Near)
     }
@@ -175,7 +175,8 @@ impl DueBounds {
     pub fn claimed(&mut self, name: &Arc<str>, count: u32, takes_any: bool) {
         if !self.topics.contains_key(name) {
             if self.topics.len() >= TOPICS_MAX {
-                self.topics.retain(|_, topic| topic.claimed >= BOUNDED_FROM);
+                let sweep = least(&self.sweeps).max(WORTHWHILE);
+                self.topics.retain(|_, topic| topic.is_bounded(sweep));
             }
             if count > 0 && self.topics.len() < TOPICS_MAX {
                 self.topics.insert(
@@ -204,7 +205,13 @@ impl DueBounds {
     }
 
     fn is_bounded(&self, topic: &Topic) -> bool {
-        least(&self.sweeps) * topic.claimed >= WORTHWHILE * BOUNDED_FROM
+        topic.is_bounded(least(&self.sweeps))
+    }
+}
+
+impl Topic {
+    fn is_bounded(&self, sweep_takes: Duration) -> bool {
+        sweep_takes * self.claimed >= WORTHWHILE * BOUNDED_FROM
     }
 }
 

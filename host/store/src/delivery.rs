@@ -40,7 +40,7 @@ pub type Notes = BTreeMap<MessageId, Note>;
 pub enum Scan {
     /// Reads all dead rows, which can take seconds.
     Full,
-    /// Skips those of busy topics. Each of these is listed as due within a second, even if it is empty.
+    /// Skips those of topics that have been busy. Each of these is listed as due within a second, even if it is empty.
     Quick,
 }
 

@@ -15,8 +15,8 @@ use crate::delivery::Scan;
 use crate::from_row::from_row;
 
 from_row! {
-    /// A topic's first unfinished message, or without an ID its first free key or the end of what a bounded poll has
-    /// read. One row has only the time.
+    /// A topic's first unfinished message. A row without an ID is its first free key, or the time up to which a bounded
+    /// poll has read it. One row has only the current time.
     pub(crate) struct OldestRow {
         topic: Option<Vec<u8>>,
         due_us: Option<i64>,

@@ -30,7 +30,7 @@ impl Samples {
     /// recovery from a fault needed may stay in pools.
     ///
     /// The burst after the bad deploy, in the fifth tenth, fills the pool of warm instances, which can double the memory. So
-    /// memory is compared before and after that burst, with less room.
+    /// memory is checked separately on each side of that burst, with less room.
     pub fn problems(&self) -> Vec<String> {
         let grew = |(index, name): (usize, &str)| {
             let medians = self.medians(index);

@@ -152,8 +152,10 @@ impl Recovery {
         woken: &Notify,
         end: &CancellationToken,
     ) -> Result<(), StoreError> {
+        // A quick scan also lists empty topics, each of which would get a survey.
+        let scan = if discovers { Scan::Full } else { Scan::Quick };
         let live: BTreeMap<String, i64> =
-            store.live_topics(Scan::Quick).await?.into_iter().map(|(ms, topic)| (topic, ms)).collect();
+            store.live_topics(scan).await?.into_iter().map(|(ms, topic)| (topic, ms)).collect();
         for Sweeping { topic, after, within, draining_until } in sweeping {
             let due_ms = live.get(&*topic);
             let is_behind = due_ms.is_some_and(|due_ms| *due_ms >= PAGE_EVERY.as_millis() as i64 / 2);

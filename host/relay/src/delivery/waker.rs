@@ -70,7 +70,7 @@ impl Waker {
 
     /// Reads the first page of each topic, so that a single run knows what an earlier one has held back.
     pub async fn look_once(&self) -> Result<(), StoreError> {
-        let live = self.store.live_topics(Scan::Quick).await?;
+        let live = self.store.live_topics(Scan::Full).await?;
         self.look_in(live.iter().map(|(_, topic)| topic));
         for _ in live.chunks(TOPICS_AT_ONCE) {
             self.read_pages(&Notify::new()).await?;

@@ -84,7 +84,7 @@ due as (
             order by k.free_at
             limit 1
         )
-        -- Anything may be due after that second.
+        -- Later messages weren't read, so this row asks for another poll in a second.
         union all
         select now() + interval '1 second', null
     ) as oldest

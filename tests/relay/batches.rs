@@ -100,11 +100,7 @@ fn a_message_that_breaks_its_batch_dies_alone_and_does_not_park_the_plugin() {
     let relay = stage.relay();
     assert_delivered_at_first_attempt(&stage, 4);
 
-    for (id, words) in [
-        (&first[0], "a bad row"),
-        (&first[2], "2 outcomes for a batch of 1"),
-        (&first[7], "(limits."),
-    ] {
+    for (id, words) in [(&first[0], "a bad row"), (&first[2], "2 outcomes for a batch of 1"), (&first[7], "(limits.")] {
         let dead = stage.wait_until(id, "dead");
         assert!(dead["last_error"].to_string().contains(words), "{dead:#}");
     }

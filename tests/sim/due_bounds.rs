@@ -115,3 +115,26 @@ fn a_relay_that_never_gets_a_message_skips_the_dead_entries_of_the_others() {
     assert!(sweeps <= 5, "{sweeps} sweeps");
     assert_eq!(Vec::from_iter(bounds.cheapest().starts.0.into_keys()), ["busy".into()]);
 }
+
+#[test]
+fn slow_sweeps_hold_up_claims_only_if_no_other_task_starts_them() {
+    let mut bounds = DueBounds::default();
+    let began = Instant::now();
+    bounds.claimed(&"orders".into(), 1000, true);
+    let mut planned_sweeps = Vec::new();
+
+    for second in 0..200 {
+        let now = began + SECOND * second;
+        if second <= 105 && second % 35 == 0 {
+            // It times out, so it has no result.
+            assert!(bounds.background_sweep(now).is_sweep());
+        }
+        let poll = bounds.plan(now);
+        let took = if poll.is_sweep() { SECOND } else { Duration::from_micros(300) };
+        bounds.polled(&poll, Polled { oldest: &Starts::default(), now_us: micros(now - began), began: now, took });
+        planned_sweeps.extend(poll.is_sweep().then_some(second));
+    }
+
+    // The first three measure a sweep.
+    assert_eq!(planned_sweeps, [0, 1, 2, 150, 180]);
+}

@@ -21,6 +21,9 @@ const LOOK_BACK_US: [i64; 2] = [1_000_000, 15_000_000];
 const SPACING: u32 = 100;
 const FAR_EVERY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
 pub const SWEEP_EVERY_MAX: Duration = Duration::from_secs(30);
+/// A sweep that takes this long holds up claims, so planned polls wait this much longer for another task to run the next one.
+const SLOW_SWEEP: Duration = Duration::from_millis(300);
+const BACKGROUND_GRACE: Duration = Duration::from_secs(15);
 /// Bounds are used only if they save this much.
 const WORTHWHILE: Duration = Duration::from_millis(2);
 /// An outbox leaves the shared poll if bounds save it this much.
@@ -86,6 +89,8 @@ pub struct DueBounds {
     sweeps: [Duration; 3],
     near_polls: [Duration; 2],
     swept_at: Option<Instant>,
+    /// When a task that doesn't claim last started a sweep.
+    background_sweep_at: Option<Instant>,
     far_at: Option<Instant>,
     /// What the last poll found, unless sweeps are cheap.
     last_oldest: Option<Starts>,
@@ -105,11 +110,19 @@ impl DueBounds {
     /// Returns the next poll.
     pub fn plan(&self, now: Instant) -> Poll {
         let saved = self.saved();
+        let is_swept_in_background = saved >= SLOW_SWEEP
+            && self.background_sweep_at.is_some_and(|at| now < at + SWEEP_EVERY_MAX + BACKGROUND_GRACE);
         let is_time = self.swept_at.is_none_or(|at| now >= at + (SPACING * saved).min(SWEEP_EVERY_MAX));
-        if is_time {
+        if is_time && !is_swept_in_background {
             return Poll::sweep();
         }
         self.poll_at(if self.far_at.is_none_or(|at| now >= at) { Depth::Far } else { Depth::Near })
+    }
+
+    /// Returns a sweep that runs beside the claims. While these keep coming, no slow sweep is planned, even if they time out.
+    pub fn background_sweep(&mut self, now: Instant) -> Poll {
+        self.background_sweep_at = Some(now);
+        Poll::sweep()
     }
 
     /// Returns a poll for a caller that doesn't claim. It may miss late commits, which [`DueBounds::plan`] finds.

@@ -60,7 +60,7 @@ pub(crate) fn plan(bounds: &Mutex<DueBounds>) -> Poll {
 
 pub(crate) fn plan_scan(bounds: &Mutex<DueBounds>, scan: Scan) -> Poll {
     match scan {
-        Scan::Full => Poll::sweep(),
+        Scan::Full => bounds.lock().background_sweep(Instant::now().into_std()),
         Scan::Quick => bounds.lock().cheapest(),
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use outboxd_base::outage::Outage;
 use outboxd_base::plugins::Plugins;
+use outboxd_core::due_bounds::SWEEP_EVERY_MAX;
 use outboxd_core::failure::{Outages, Position, Sleeper, Sleepers, Wait};
 use outboxd_store::delivery::{DeliveryStore, Scan, Waiting, WaitingPage};
 use outboxd_store::{SleeperPage, StoreError};
@@ -33,7 +34,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// The interval between searches for topics in which another relay may have left messages. It grows with the
 /// relay's uptime, since a relay that is being replaced leaves its last ones soon after this one starts.
-const DISCOVER_EVERY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+/// Each search is also a sweep of the due messages, which saves the delivery loop from running slow ones.
+const DISCOVER_EVERY: (Duration, Duration) = (Duration::from_secs(1), SWEEP_EVERY_MAX);
 
 /// A topic's next page waits for the woken messages to be claimed, but a backlog of new ones holds it up no longer than
 /// this.
@@ -111,7 +113,13 @@ impl Recovery {
                         }
                         pause = PAGE_EVERY.max(4 * started.elapsed()).min(DRAIN_WAIT_MAX);
                     }
-                    Err(error) => pause = pause.max(outage.note(&error)),
+                    Err(error) => {
+                        // A search that keeps timing out must leave time for the pages.
+                        if discovers {
+                            next_discovery = Instant::now() + (2 * started.elapsed()).min(DISCOVER_EVERY.1);
+                        }
+                        pause = pause.max(outage.note(&error));
+                    }
                 }
             }
             let is_idle = !self.has_messages.load(Relaxed) && self.topics.lock().is_empty();

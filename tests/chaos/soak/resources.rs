@@ -5,8 +5,7 @@ use std::{fmt, fs, thread};
 
 use outboxd_test_support::sql::number;
 
-const MEMORY: &str = "resident MiB";
-const NAMES: [&str; 3] = [MEMORY, "file descriptors", "database connections"];
+const NAMES: [&str; 3] = ["resident MiB", "file descriptors", "database connections"];
 
 /// One sample per second, in the order of `NAMES`.
 pub struct Samples(Vec<[u64; 3]>);
@@ -28,17 +27,10 @@ impl Samples {
 
     /// Compares the last tenth of the run with the second, which is after the warm-up and before the faults. What the
     /// recovery from a fault needed may stay in pools.
-    ///
-    /// The burst after the bad deploy, in the fifth tenth, fills the pool of warm instances, which can double the memory. So
-    /// memory is checked separately on each side of that burst, with less room.
     pub fn problems(&self) -> Vec<String> {
         let grew = |(index, name): (usize, &str)| {
             let medians = self.medians(index);
-            let has_grown = match name {
-                MEMORY => [(1, 3), (5, 9)].iter().any(|&(from, to)| medians[to] > medians[from] * 5 / 4 + 8),
-                _ => medians[9] > medians[1] * 3 / 2 + 8,
-            };
-            has_grown.then(|| format!("{name} grew: {medians:?}"))
+            (medians[9] > medians[1] * 3 / 2 + 8).then(|| format!("{name} grew: {medians:?}"))
         };
         NAMES.into_iter().enumerate().filter_map(grew).collect()
     }

@@ -76,6 +76,25 @@ fn an_outage_costs_few_requests_and_heals_by_itself() {
 }
 
 #[test]
+fn a_restart_does_not_retry_all_bad_messages_at_once() {
+    for (bad, relays, order, has_batches) in [
+        (Kind::Rejected, 1, Order::None, false),
+        (Kind::Rejected, 3, LIMITED, false),
+        (Kind::ThrowsLate, 1, Order::None, true),
+    ] {
+        let plan = Plan { bad: Some(bad), relays, order, has_batches, jitter: Some(1.0), ..Plan::default() };
+        let plan = Plan { traffic: 10 * MINUTE, quiet: MINUTE / 6, ..plan };
+
+        let steady = run(plan);
+        let restarted = run(Plan { restart_at: Some(plan.traffic), ..plan });
+
+        // Only the latest few can't be told from victims of an outage.
+        let woken = restarted.early_calls.saturating_sub(steady.early_calls);
+        assert!(woken < restarted.waiting / 3, "{woken} bad messages were woken: {plan:?}");
+    }
+}
+
+#[test]
 fn a_bad_deploy_dead_letters_nothing_even_with_a_single_attempt() {
     let outcomes = run(Plan { trouble: Trouble::BadDeploy(HOUR), max_attempts: 1, ..Plan::default() });
 

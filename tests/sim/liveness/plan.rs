@@ -53,6 +53,8 @@ pub struct Plan {
     pub relays: usize,
     /// Whether the relays are replaced, one after the other, shortly before the trouble ends.
     pub restarts: bool,
+    /// When they are all replaced at once, if ever.
+    pub restart_at: Option<Duration>,
     /// How many topics the plugin serves.
     pub topics: u8,
     pub order: Order,
@@ -77,6 +79,7 @@ impl Default for Plan {
             seed: 0,
             relays: 1,
             restarts: false,
+            restart_at: None,
             topics: 1,
             order: Order::None,
             has_batches: false,

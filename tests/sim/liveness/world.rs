@@ -47,6 +47,10 @@ impl World {
             std::mem::replace(relay, self.start()).cancel();
             sleep(Duration::from_secs(1)).await;
         }
+        if let Some(at) = plan.restart_at {
+            sleep(at - self.journal.now()).await;
+            relays.iter_mut().for_each(|relay| std::mem::replace(relay, self.start()).cancel());
+        }
         sleep(CALM + plan.traffic.max(plan.trouble.lasts()) + plan.quiet - self.journal.now()).await;
     }
 

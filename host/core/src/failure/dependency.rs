@@ -15,6 +15,10 @@ impl Dependency {
     /// The plugin's own code and settings.
     pub const PLUGIN: Dependency = Dependency(0);
 
+    /// The message's own content. No success shows that this has recovered.
+    #[doc(hidden)]
+    pub const MESSAGE: Dependency = Dependency(1);
+
     /// The scheme, host and port of a URL.
     pub fn origin(origin: &impl fmt::Display) -> Dependency {
         Dependency::named(format_args!("origin {origin}"))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::{Contacts, Dependency, Streak};
+use super::{Contacts, Dependency, LastAttempt, Streak};
 
 /// Failures in a row mean nothing until they have lasted this long.
 const LASTING: Duration = Duration::from_secs(5);
@@ -34,6 +34,7 @@ struct Record {
     is_slowed: bool,
     last_call: Instant,
     last_look: Instant,
+    succeeded_at: Option<Instant>,
     recovered_at: Option<Instant>,
 }
 
@@ -79,10 +80,7 @@ impl Outages {
                 record.recovered_at = Some(now);
             }
             ended = ended.max(record.streak.filter(|_| record.is_slowed).map(|streak| streak.lasted(now)));
-            *record = Record { streak: None, was_down: false, is_slowed: false, ..*record };
-            if record.recovered_at.is_none() {
-                records.remove(&dependency);
-            }
+            *record = Record { streak: None, was_down: false, is_slowed: false, succeeded_at: Some(now), ..*record };
         }
         ended
     }
@@ -91,6 +89,15 @@ impl Outages {
     #[doc(hidden)]
     pub fn is_down(&self, plugin: &str, cause: Dependency, now: Instant) -> bool {
         self.plugins.get(plugin).and_then(|records| records.get(&cause)).is_some_and(|record| record.is_down(now))
+    }
+
+    /// Returns whether a message keeps failing although the dependency works for others. `last` is its attempt before the one
+    /// that has just failed.
+    #[doc(hidden)]
+    pub fn fails_alone(&self, plugin: &str, cause: Dependency, last: &LastAttempt, now: Instant) -> bool {
+        let Some(record) = self.plugins.get(plugin).and_then(|records| records.get(&cause)) else { return false };
+        let has_worked_since = record.succeeded_at.is_some_and(|at| now.saturating_duration_since(at) < last.age);
+        last.attempt >= DOWN_AFTER && has_worked_since && !record.is_down(now)
     }
 
     /// Notes that a message has been waiting for `age` for a dependency that was down, perhaps for another relay.
@@ -128,8 +135,15 @@ impl Outages {
         if records.len() >= DEPENDENCIES_MAX {
             return records.get_mut(&cause);
         }
-        let (last_call, last_look) = (now, now);
-        let new = Record { streak: None, was_down: false, is_slowed: false, last_call, last_look, recovered_at: None };
+        let new = Record {
+            streak: None,
+            was_down: false,
+            is_slowed: false,
+            last_call: now,
+            last_look: now,
+            succeeded_at: None,
+            recovered_at: None,
+        };
         Some(records.entry(cause).or_insert(new))
     }
 
@@ -190,6 +204,28 @@ mod tests {
 
         outages.succeeded(&plugin, &using(down), later);
         assert_eq!(outages.status(&plugin, down, later), Status::Recovered(later));
+    }
+
+    #[test]
+    fn a_message_fails_alone_only_if_it_has_failed_often_and_others_have_succeeded_meanwhile() {
+        let plugin = "shop".into();
+        let cause = Dependency::PLUGIN;
+        let now = moment();
+        let fails_alone = |outages: &Outages, attempt, age| {
+            outages.fails_alone("shop", cause, &LastAttempt { attempt, age, ..LastAttempt::default() }, now + LASTING)
+        };
+        let mut outages = Outages::default();
+
+        outages.failed(&plugin, cause, false, now);
+        assert!(!fails_alone(&outages, DOWN_AFTER, 2 * LASTING), "nothing has succeeded");
+
+        outages.succeeded(&plugin, &Contacts::default(), now);
+        assert!(fails_alone(&outages, DOWN_AFTER, 2 * LASTING));
+        assert!(!fails_alone(&outages, DOWN_AFTER - 1, 2 * LASTING), "it may just be unlucky");
+        assert!(!fails_alone(&outages, DOWN_AFTER, LASTING / 2), "the success came before its last attempt");
+
+        (0..DOWN_AFTER).for_each(|_| _ = outages.failed(&plugin, cause, true, now));
+        assert!(!fails_alone(&outages, DOWN_AFTER, 2 * LASTING), "an outage has begun");
     }
 
     #[test]

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use outboxd_base::plugins::CallResult;
 use outboxd_base::plugins::pacing::Paced;
-use outboxd_core::failure::{Carryover, Conclusion, Ended, Outage, Outages};
+use outboxd_core::failure::{Carryover, Conclusion, Dependency, Ended, Outage, Outages};
+use outboxd_core::pacing::Reply;
 use outboxd_core::{Claim, Jitter, Outcome, Transition, one_line};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -41,9 +42,23 @@ pub fn conclude(
         let error = one_line(ended.outcome.parts().1.unwrap_or_default(), 300);
         tracing::warn!(%plugin, "plugin {plugin}: many messages in a row have failed; their retries are slowed until one succeeds: {error}");
     }
-    let conclusion = ended.conclude(lasted, draw);
+    let mut conclusion = ended.conclude(lasted, draw);
+    // Bad messages pile up for hours. If a recovery or a restart woke them all, they would use up the target's quota.
+    if let Some(wait) = conclusion.wait.as_mut().filter(|wait| !wait.awaits_recovery())
+        && let Some(last) = &ended.past.last
+        && !was_refused(result)
+        && outages.lock().fails_alone(plugin, ended.cause, last, now())
+    {
+        wait.cause = Dependency::MESSAGE;
+    }
     let is_down = outages.lock().is_down(plugin, ended.cause, now());
     (if is_down { ended.probe_sooner(conclusion, result.had_effects) } else { conclusion }, is_noisy)
+}
+
+/// Returns whether the target has said that it is overloaded, which is no fault of the message.
+fn was_refused(CallResult { handled, paced, .. }: &CallResult) -> bool {
+    *paced == Paced::Throttled
+        || handled.http_status.is_some_and(|status| Reply::of_http(status, handled.retry_after.is_some()).is_refusal())
 }
 
 /// Logs a transition. Retries are logged only at the debug level while they would flood the log.

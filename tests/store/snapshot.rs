@@ -3,15 +3,18 @@
 use std::time::{Duration, Instant};
 
 use outboxd_core::{OnDead, Order, Transition};
-use outboxd_store::adapt;
 use outboxd_store::delivery::Scan;
+use outboxd_store::{Tally, adapt};
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::stage::PATIENCE;
 
 use crate::backend::{TOPIC, TestStore, draft, on_every_server, settlement, write};
 use crate::large::numbers;
 
-on_every_server! { messages_and_keys_before_the_bound_are_claimed_while_a_snapshot_is_open }
+on_every_server! {
+    messages_and_keys_before_the_bound_are_claimed_while_a_snapshot_is_open
+    a_topic_that_went_quiet_before_the_relay_started_gets_a_bound
+}
 
 impl TestStore {
     /// Polls and claims as a relay does, until it has delivered `count` messages.
@@ -31,16 +34,39 @@ impl TestStore {
     }
 }
 
-async fn messages_and_keys_before_the_bound_are_claimed_while_a_snapshot_is_open(store: TestStore) {
-    let report = TestStore::beside(&store).await;
+fn fill(count: u64) -> String {
+    format!("insert into outbox (topic, payload) select '{TOPIC}', '1' from {}", numbers(count))
+}
+
+/// Makes a sweep slow enough for bounds to be used, and returns the session that holds the snapshot.
+async fn pile_up_dead_entries(store: &TestStore) -> TestStore {
+    let report = TestStore::beside(store).await;
     let begin = match store.is_mysql() {
         true => "start transaction with consistent snapshot",
         false => "begin isolation level repeatable read; select 1",
     };
     report.execute(begin).await.unwrap();
-    let fill = |count| format!("insert into outbox (topic, payload) select '{TOPIC}', '1' from {}", numbers(count));
-    // These dead entries make a sweep slow enough for bounds to be used.
-    store.execute(&format!("{}; update outbox set state = 'delivered'", fill(40_000))).await.unwrap();
+    store.execute(&format!("{}; update outbox set state = 'delivered'", fill(80_000))).await.unwrap();
+    report
+}
+
+async fn a_topic_that_went_quiet_before_the_relay_started_gets_a_bound(store: TestStore) {
+    let _report = pile_up_dead_entries(&store).await;
+    store.admin.add_tallies(&[Tally { topic: TOPIC.into(), delivered: 80_000, ..Tally::default() }]).await.unwrap();
+    let relay = adapt(store.outbox.clone());
+
+    for _ in 0..3 {
+        assert_eq!(relay.live_topics(Scan::Full).await.unwrap(), []);
+    }
+
+    // Only a bounded poll lists an empty topic, with the time up to which it has read.
+    assert_eq!(relay.live_topics(Scan::Quick).await.unwrap(), [(-1000, TOPIC.into())]);
+    store.publish_one(draft(TOPIC)).await;
+    store.deliver(Order::None, 1).await;
+}
+
+async fn messages_and_keys_before_the_bound_are_claimed_while_a_snapshot_is_open(store: TestStore) {
+    let _report = pile_up_dead_entries(&store).await;
     store.execute(&fill(2000)).await.unwrap();
     store.deliver(Order::None, 2000).await;
     a_quick_scan_lists_later_messages_unless_they_are_paused(&store).await;

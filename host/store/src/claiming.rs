@@ -33,6 +33,8 @@ pub(crate) struct ClaimState {
     /// Whether that changed a key. More new keys probably follow then, which should get slots before the relay runs idle.
     found_keys: AtomicBool,
     pub(crate) bounds: Mutex<DueBounds>,
+    /// Set once `bounds` has counted the claims in the rollups.
+    pub(crate) rollups_read: tokio::sync::OnceCell<()>,
     pub(crate) lookahead: Mutex<Lookahead>,
 }
 

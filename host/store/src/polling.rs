@@ -10,9 +10,10 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::StoreError;
+use crate::claiming::ClaimState;
 use crate::delivery::Scan;
 use crate::from_row::from_row;
+use crate::{OutboxRecords, Period, StoreError};
 
 from_row! {
     /// A topic's first unfinished message. A row without an ID is its first free key, or the time up to which a bounded
@@ -58,9 +59,28 @@ pub(crate) fn plan(bounds: &Mutex<DueBounds>) -> Poll {
     bounds.lock().plan(Instant::now().into_std())
 }
 
-pub(crate) fn plan_scan(bounds: &Mutex<DueBounds>, scan: Scan) -> Poll {
+pub(crate) async fn plan_scan(state: &ClaimState, records: &impl OutboxRecords, scan: Scan) -> Poll {
     match scan {
-        Scan::Full => bounds.lock().background_sweep(Instant::now().into_std()),
-        Scan::Quick => bounds.lock().cheapest(),
+        Scan::Full => {
+            // A failure only leaves polls slower until the next scan.
+            let _ = state.rollups_read.get_or_try_init(|| count_earlier_claims(&state.bounds, records)).await;
+            state.bounds.lock().background_sweep(Instant::now().into_std())
+        }
+        Scan::Quick => state.bounds.lock().cheapest(),
     }
+}
+
+/// Counts what was claimed before this relay started. No poll returns a topic that has only dead entries, but each would read them.
+async fn count_earlier_claims(bounds: &Mutex<DueBounds>, records: &impl OutboxRecords) -> Result<(), StoreError> {
+    let rollups = match records.tallies(Period::Day).await {
+        // The schema is too old for rollups, or the role may not read them.
+        Err(StoreError::Broken(_)) => return Ok(()),
+        rollups => rollups?,
+    };
+    let mut bounds = bounds.lock();
+    for (_, tally) in rollups.rows.into_iter().filter(|(_, tally)| !tally.topic.is_empty()) {
+        let claims = u32::try_from(tally.delivered.saturating_add(tally.failed)).unwrap_or(u32::MAX);
+        bounds.claimed(&tally.topic.into(), claims, false);
+    }
+    Ok(())
 }

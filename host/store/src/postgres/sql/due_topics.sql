@@ -11,28 +11,39 @@ gaps as (
     from unnest(array_prepend('', $1::text[])) as gap (topic)
 ),
 topics as (
-    select * from gaps
+    select gaps.topic, gaps.before, oldest.available_at, oldest.id
+    from gaps
+    -- No jump reaches the empty topic.
+    left join lateral (
+        select o.available_at, o.id
+        from only {table} as o
+        where gaps.is_found
+            and o.topic = gaps.topic
+            and o.state in ('pending', 'processing')
+        order by o.available_at, o.id
+        limit 1
+    ) as oldest on true
     union all
-    select next.topic::text collate "default", topics.before, true
+    select next.topic::text collate "default", topics.before, next.available_at, next.id
     from topics
     cross join lateral (
         (
-            select o.topic
+            select o.topic, o.available_at, o.id
             from only {table} as o
             where o.state in ('pending', 'processing')
                 and o.topic > topics.topic
                 and o.topic < topics.before
-            order by o.topic
+            order by o.topic, o.available_at, o.id
             limit 1
         )
         union all
         (
-            select o.topic
+            select o.topic, o.available_at, o.id
             from only {table} as o
             where o.state in ('pending', 'processing')
                 and o.topic > topics.topic
                 and topics.before is null
-            order by o.topic
+            order by o.topic, o.available_at, o.id
             limit 1
         )
     ) as next
@@ -49,17 +60,9 @@ free_topics as (
     ) as next
 ),
 due as (
-    select topics.topic, oldest.available_at as since, oldest.id
+    select topics.topic, topics.available_at as since, topics.id
     from topics
-    cross join lateral (
-        select o.available_at, o.id
-        from only {table} as o
-        where o.topic = topics.topic
-            and o.state in ('pending', 'processing')
-        order by o.available_at, o.id
-        limit 1
-    ) as oldest
-    where topics.is_found
+    where topics.id is not null
     union all
     select lane.topic, oldest.available_at, oldest.id
     from unnest($1::text[], $2::bigint[], $3::uuid[]) as lane (topic, due_us, id)

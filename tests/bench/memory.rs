@@ -5,6 +5,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use outboxd_store::OnDelivered;
+use outboxd_test_support::process::proportional_mib;
 
 use crate::calls::cli;
 use crate::plugins;
@@ -93,11 +94,4 @@ pub fn resident_mib(process: u32) -> Option<f64> {
     let line = status.lines().find(|line| line.starts_with("VmRSS:"))?;
     let kib: f64 = line.split_whitespace().nth(1)?.parse().ok()?;
     Some(kib / 1024.0)
-}
-
-/// The resident size counts a plugin's image once for each slot that maps it. This counts it once, as a container's limit does.
-fn proportional_mib(process: u32) -> f64 {
-    let sums = std::fs::read_to_string(format!("/proc/{process}/smaps_rollup")).expect("the relay runs");
-    let kib = sums.lines().find_map(|line| line.strip_prefix("Pss:")?.split_whitespace().next()?.parse::<f64>().ok());
-    kib.expect("a proportional size") / 1024.0
 }

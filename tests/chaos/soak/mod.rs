@@ -24,6 +24,8 @@ use crate::round::alone;
 const PUBLISH_EVERY: Duration = Duration::from_millis(80);
 /// How long the topic with the quota is paused. The quota takes about half as long for its backlog.
 const PAUSE: Duration = Duration::from_secs(20);
+/// For each stream. One stall delays hundreds of messages.
+const PROBLEMS_SHOWN: usize = 10;
 
 #[test]
 #[ignore = "30 minutes: tests/long soak"]
@@ -49,14 +51,14 @@ fn healthy_messages_arrive_once_and_on_time_and_resources_stay_flat() {
     for stream in Stream::ALL {
         let verdict = judge::judge(stream, &published, &received, &faults);
         println!("{stream:?}: {verdict}");
-        problems.extend(verdict.problems);
+        problems.extend(verdict.problems.into_iter().take(PROBLEMS_SHOWN));
     }
     problems.extend(judge::judge_ticks(&received, (run.end - run.start).as_secs() / TICK.as_secs()));
     let (throttled, backlog) = (project.metered.throttled(), PAUSE.div_duration_f64(PUBLISH_EVERY) as usize);
     let summary = format!("{throttled} requests were throttled, with a backlog of {backlog}");
     println!("{samples}{summary}");
     problems.extend((!(1..2 * backlog).contains(&throttled)).then_some(summary));
-    assert!(problems.is_empty(), "{} problems: {:#?}", problems.len(), &problems[..problems.len().min(20)]);
+    assert!(problems.is_empty(), "{problems:#?}");
 
     let kept = "select count(*) from outbox where state <> 'delivered' and payload::jsonb ->> 'bad' = 'true'";
     let bad = (0..published.len()).filter(|number| judge::is_bad(*number)).count() * Stream::ALL.len();

@@ -3,9 +3,10 @@
 use std::time::{Duration, Instant};
 use std::{fmt, fs, thread};
 
+use outboxd_test_support::process::proportional_mib;
 use outboxd_test_support::sql::number;
 
-const NAMES: [&str; 3] = ["resident MiB", "file descriptors", "database connections"];
+const NAMES: [&str; 3] = ["memory in MiB", "file descriptors", "database connections"];
 
 /// One sample per second, in the order of `NAMES`.
 pub struct Samples(Vec<[u64; 3]>);
@@ -15,11 +16,8 @@ impl Samples {
         const CONNECTIONS: &str = "select count(*) from pg_stat_activity where datname = current_database()";
         let mut samples = Vec::new();
         while Instant::now() < until {
-            let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("the relay runs");
-            let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("the relay runs");
-            let kibibytes: u64 = resident.trim_end_matches("kB").trim().parse().expect("a number");
             let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).expect("the relay runs").count();
-            samples.push([kibibytes / 1024, descriptors as u64, number(database, CONNECTIONS) as u64]);
+            samples.push([proportional_mib(pid) as u64, descriptors as u64, number(database, CONNECTIONS) as u64]);
             thread::sleep(Duration::from_secs(1));
         }
         Samples(samples)

@@ -95,3 +95,10 @@ fn spawn(mut command: Command, signal: i32) -> io::Result<Child> {
     children.push((child.id(), signal));
     Ok(child)
 }
+
+/// The resident size counts a plugin's image once for each slot that maps it. This counts it once, as a container's limit does.
+pub fn proportional_mib(process: u32) -> f64 {
+    let sums = std::fs::read_to_string(format!("/proc/{process}/smaps_rollup")).expect("the relay runs");
+    let kib = sums.lines().find_map(|line| line.strip_prefix("Pss:")?.split_whitespace().next()?.parse::<f64>().ok());
+    kib.expect("a proportional size") / 1024.0
+}

@@ -62,7 +62,7 @@ pub(crate) fn plan(bounds: &Mutex<DueBounds>) -> Poll {
 pub(crate) async fn plan_scan(state: &ClaimState, records: &impl OutboxRecords, scan: Scan) -> Poll {
     match scan {
         Scan::Full => {
-            // A failure only leaves polls slower until the next scan.
+            // Polls are correct without the rollups, and the next scan tries again.
             let _ = state.rollups_read.get_or_try_init(|| count_earlier_claims(&state.bounds, records)).await;
             state.bounds.lock().background_sweep(Instant::now().into_std())
         }

@@ -96,8 +96,12 @@ impl Outages {
     #[doc(hidden)]
     pub fn fails_alone(&self, plugin: &str, cause: Dependency, last: &LastAttempt, now: Instant) -> bool {
         let Some(record) = self.plugins.get(plugin).and_then(|records| records.get(&cause)) else { return false };
-        let has_worked_since = record.succeeded_at.is_some_and(|at| now.saturating_duration_since(at) < last.age);
-        last.attempt >= DOWN_AFTER && has_worked_since && !record.is_down(now)
+        let is_since_last = |at: Option<Instant>| at.is_some_and(|at| now.saturating_duration_since(at) < last.age);
+        // The backlog of an outage may take its target down again, which takes a while to notice.
+        let was_in_outage = last.wait.is_some_and(|wait| {
+            wait.awaits_recovery() || (wait.cause != Dependency::MESSAGE && is_since_last(record.recovered_at))
+        });
+        last.attempt >= DOWN_AFTER && is_since_last(record.succeeded_at) && !was_in_outage && !record.is_down(now)
     }
 
     /// Notes that a message has been waiting for `age` for a dependency that was down, perhaps for another relay.
@@ -169,7 +173,7 @@ impl Record {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::failure::moment;
+    use crate::failure::{Wait, moment};
 
     fn using(dependency: Dependency) -> Contacts {
         let mut contacts = Contacts::default();
@@ -226,6 +230,24 @@ mod tests {
 
         (0..DOWN_AFTER).for_each(|_| _ = outages.failed(&plugin, cause, true, now));
         assert!(!fails_alone(&outages, DOWN_AFTER, 2 * LASTING), "an outage has begun");
+    }
+
+    #[test]
+    fn a_target_that_goes_down_again_makes_no_message_of_its_backlog_fail_alone() {
+        let plugin = "shop".into();
+        let cause = Dependency::PLUGIN;
+        let now = moment();
+        let fails_alone = |failures_seen, wait| {
+            let mut outages = Outages::default();
+            (0..failures_seen).for_each(|_| _ = outages.failed(&plugin, cause, true, now));
+            outages.succeeded(&plugin, &Contacts::default(), now + LASTING);
+            let last = LastAttempt { attempt: DOWN_AFTER, age: LASTING, wait: Some(wait), ..LastAttempt::default() };
+            outages.fails_alone(&plugin, cause, &last, now + LASTING)
+        };
+
+        assert!(!fails_alone(DOWN_AFTER, Wait::default()));
+        assert!(!fails_alone(1, Wait { is_slowed: true, ..Wait::default() }), "another relay saw the outage");
+        assert!(fails_alone(DOWN_AFTER, Wait { cause: Dependency::MESSAGE, ..Wait::default() }), "it was bad before");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use axum::http::StatusCode;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use outboxd::bulk::{self, Change, Done};
-use outboxd::metrics::{Gauges, watch_until};
+use outboxd::metrics::{Gauges, Recent, watch_until};
 use outboxd_core::{Checkpoint, MessageId, Reason};
 use outboxd_store::{
     Changed, Extent, Finished, Intervention, KeyFilter, KeySummary, Listed, MemoryMessage, MemoryStore, MessageDetail,
@@ -92,6 +92,8 @@ impl OutboxRecords for Faulty {
     }
 
     async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
+        // Like a database, it lets other tasks run meanwhile.
+        tokio::task::yield_now().await;
         self.memory.add_tallies(tallies).await
     }
 
@@ -356,4 +358,19 @@ async fn late_messages_are_measured_though_counting_fails() {
     assert!(late().is_some_and(|late| late >= 400.0), "{late:?}", late = late());
     end.cancel();
     watching.await.expect("it ends");
+}
+
+#[tokio::test]
+async fn sharing_the_counts_waits_for_a_write_in_flight() {
+    let store = Faulty::after(u32::MAX, StoreError::Broken);
+    let recent = Recent::default();
+    recent.tallying.note(Tally { topic: "orders".into(), delivered: 1, ..Tally::default() });
+    let share_and_read = async {
+        recent.tallying.share(&*store).await;
+        store.tallies(Period::Hour).await.unwrap().rows
+    };
+
+    let ((), rows) = tokio::join!(biased; recent.tallying.share(&*store), share_and_read);
+
+    assert_eq!(rows.len(), 1);
 }

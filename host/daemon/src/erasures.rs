@@ -35,20 +35,24 @@ impl KeptErrors {
     pub async fn follow_erasures(self, store: Arc<dyn OutboxAdmin>, mut cadence: Cadence) {
         // A relay without errors has nothing to forget, and sends no statement.
         let mut clean_at_ms = now_ms();
+        let mut is_running = true;
         while self.recent.failures().is_empty() {
-            clean_at_ms = now_ms();
-            if !cadence.next(EVERY, true).await {
+            if !is_running {
                 return;
             }
+            clean_at_ms = now_ms();
+            is_running = cadence.next(EVERY, true).await;
         }
         let mut known = Vec::new();
-        loop {
+        // A relay that stops checks once more, because its last counts may bring an erased error back.
+        while is_running || self.recent.refusal.environment.borrow().is_none() {
             let checked = self.check(&*store, clean_at_ms - SKEW_MS_MAX, &mut known).await;
             let checked = checked.inspect_err(|error| debug!("cannot look for erasures: {error}"));
-            let wait = if matches!(checked, Err(StoreError::Broken(_))) { MISSING_FOR } else { EVERY };
-            if !cadence.next(wait, true).await {
+            if !is_running {
                 return;
             }
+            let wait = if matches!(checked, Err(StoreError::Broken(_))) { MISSING_FOR } else { EVERY };
+            is_running = cadence.next(wait, true).await;
         }
     }
 

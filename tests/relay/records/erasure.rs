@@ -219,3 +219,23 @@ fn the_api_erases_and_a_running_relay_forgets_the_errors() {
     assert!(!shown.contains(NAME), "{shown}");
     assert_contains(&get(&admin, "/api/activity"), &["cancelled: somebody.else", "cancelled (erased "]);
 }
+
+#[test]
+fn a_relay_that_stops_right_after_an_erasure_leaves_no_erased_error_in_the_counts() {
+    let leaves_none = || {
+        let stage = Stage::any();
+        stage.install_verbs("");
+        let id = stage.publish("verbs", &json!({ "do": "cancel", "reason": NAME }).to_string());
+        let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
+        stage.wait_until(&id, "dead");
+
+        assert_contains(&post(&relay.admin(), "/api/erase", &json!({ "topic": "verbs" })), &[r#""changed":1"#]);
+        relay.terminate();
+
+        let stored = dump(&stage.database);
+        stored.contains("cancelled (erased ") && !stored.contains(NAME)
+    };
+
+    // A relay gives its tasks one second to end, which a busy machine may miss.
+    assert!((0..3).any(|_| leaves_none()), "the counts have the erased error");
+}

@@ -34,6 +34,7 @@ const TOPIC_BYTES_MAX: usize = 255;
 #[derive(Default)]
 pub struct Tallying {
     unwritten: Mutex<Unwritten>,
+    writing: tokio::sync::Mutex<()>,
     /// This relay's own rollups, which the admin UI shows while the shared ones are unavailable.
     own: Mutex<TallySheet>,
     missing_since: Mutex<Option<Instant>>,
@@ -66,7 +67,10 @@ impl Tallying {
     }
 
     /// Writes the unwritten counts. A failed write is not retried, since it may have been applied.
+    ///
+    /// It first waits for a write in flight, so that an erasure that follows finds all earlier counts in the table.
     pub async fn share(&self, store: &dyn OutboxAdmin) {
+        let _writing = self.writing.lock().await;
         let unwritten = std::mem::take(&mut *self.unwritten.lock());
         let tallies: Vec<Tally> = unwritten.topics.into_values().flat_map(BTreeMap::into_values).collect();
         if !tallies.is_empty() {

@@ -20,7 +20,7 @@ const VALGRIND: &str = "strace -f -o /dev/null --seccomp-bpf -e trace=prctl -e i
 /// Valgrind can't map the pool's address space, and slows a call down.
 const UNDER_VALGRIND: (&str, &str) = ("pooling = 'off'", "limits = { cpu = '10s', deadline = '60s' }");
 
-/// Returns a line for each count that is over its budget.
+/// Returns a line for each count that is over its budget, or missing.
 pub async fn measure(stage: &Stage, report: &mut Report) -> Vec<String> {
     let (folder, target) = (tempfile::tempdir().expect("a temporary folder"), Target::start());
     let (senders, mut excesses) = (senders(folder.path()), Vec::new());
@@ -28,12 +28,16 @@ pub async fn measure(stage: &Stage, report: &mut Report) -> Vec<String> {
         let sender = senders.iter().find(|sender| sender.name == name).expect("a sender");
         let plain = Project::new(sender, &target.url, "", "");
         let faults = per_message(stage, &target, &plain, 2000, page_faults).await;
-        let slow = Project::new(sender, &target.url, UNDER_VALGRIND.0, UNDER_VALGRIND.1);
-        let instructions = per_message(stage, &target, &slow, 200, instructions).await / 1000.0;
+        let mut counts = vec![(faults, faults_max, "page faults")];
+        if has_avx512() {
+            excesses.push(format!("{name}: instructions were not counted; use a CPU without AVX-512"));
+        } else {
+            let slow = Project::new(sender, &target.url, UNDER_VALGRIND.0, UNDER_VALGRIND.1);
+            let instructions = per_message(stage, &target, &slow, 200, instructions).await / 1000.0;
+            counts.push((instructions, instructions_max, "thousand instructions"));
+        }
 
-        for (count, most, unit) in
-            [(faults, faults_max, "page faults"), (instructions, instructions_max, "thousand instructions")]
-        {
+        for (count, most, unit) in counts {
             report.add(format!("counts, {name}, a message"), count, unit);
             excesses.extend(
                 (count > most).then(|| format!("{name}: {count:.0} {unit} per message, but the budget is {most}")),
@@ -41,6 +45,11 @@ pub async fn measure(stage: &Stage, report: &mut Report) -> Vec<String> {
         }
     }
     excesses
+}
+
+/// Valgrind doesn't emulate it, so a relay under valgrind can't use the plugins that were compiled for this CPU.
+fn has_avx512() -> bool {
+    std::fs::read_to_string("/proc/cpuinfo").expect("Linux").contains("avx512")
 }
 
 /// The first run compiles the plugin, and the difference of the other two leaves out the relay's start.

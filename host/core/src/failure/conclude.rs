@@ -298,6 +298,20 @@ mod tests {
     }
 
     #[test]
+    fn a_recovery_can_wake_a_slowed_head_whose_probes_were_far_ahead_of_its_schedule() {
+        let head = Claim { order: Order::ByKey { on_dead: crate::OnDead::Block }, ..claim() };
+        let past = after(Wait { plain_ms: 1_800_000, ..Wait::default() }, SECOND);
+        let outcome = retry(None);
+        let ended = Ended { target: Target::Failed, ..ended(&head, &past, &outcome) };
+
+        for had_effects in [false, true] {
+            let wait = ended.probe_sooner(ended.conclude(MINUTE, || Jitter::new(1.0)), had_effects).wait.unwrap();
+
+            assert_eq!((wait.delay_ms, wait.earliest_ms), (600_000, 15_000));
+        }
+    }
+
+    #[test]
     fn the_time_since_the_first_failure_is_carried_on() {
         let past = after(Wait { failing_ms: 60_000, ..Wait::default() }, SECOND);
 

@@ -66,11 +66,7 @@ impl Ended<'_> {
         else {
             return conclusion;
         };
-        if !is_head
-            || wait.is_slowed
-            || self.target != Target::Failed
-            || self.past.expires_in.is_some_and(|left| left < *after)
-        {
+        if !is_head || self.target != Target::Failed || self.past.expires_in.is_some_and(|left| left < *after) {
             return conclusion;
         }
         let requested = self.requested(&conclusion.rest);
@@ -79,16 +75,22 @@ impl Ended<'_> {
         let lead = self.lead();
         let attempts_left = self.policy.max_attempts.saturating_sub(self.attempt.0);
         let is_free = !had_effects && !lead.is_zero();
-        if is_free {
-            *after = interval.min(lead).max(requested);
+        let probe_after = if is_free {
             wait.plain_ms = milliseconds(lead.saturating_sub(self.took));
+            interval.min(lead).max(requested)
         } else if attempts_left > 1 {
-            *after = interval.min(*after + self.before_expiry(lead / attempts_left));
+            interval.min(*after + self.before_expiry(lead / attempts_left))
         } else {
             return conclusion;
+        };
+        if wait.is_slowed {
+            // Other messages probe now. The time that this one has borrowed must not keep a recovery from waking it.
+            wait.earliest_ms = wait.earliest_ms.min(milliseconds(probe_after));
+        } else {
+            *after = probe_after;
+            wait.delay_ms = milliseconds(probe_after);
+            wait.earliest_ms = milliseconds(requested.min(probe_after));
         }
-        wait.delay_ms = milliseconds(*after);
-        wait.earliest_ms = milliseconds(requested.min(*after));
         if is_free {
             conclusion.transition =
                 Transition::Released { after: *after, reason: *reason, error: std::mem::take(error) };

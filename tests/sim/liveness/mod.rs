@@ -88,7 +88,7 @@ fn a_restart_does_not_retry_all_bad_messages_at_once() {
         let steady = run(plan);
         let restarted = run(Plan { restart_at: Some(plan.traffic), ..plan });
 
-        // Only the latest few can't be told from victims of an outage.
+        // The newest bad messages have failed too few times to rule out an outage.
         let woken = restarted.early_calls.saturating_sub(steady.early_calls);
         assert!(woken < restarted.waiting / 3, "{woken} bad messages were woken: {plan:?}");
     }

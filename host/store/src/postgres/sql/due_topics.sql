@@ -62,7 +62,8 @@ free_topics as (
 due as (
     select topics.topic, topics.available_at as since, topics.id
     from topics
-    where topics.id is not null
+    -- Only a gap has neither. An adopted table may allow null.
+    where topics.id is not null or topics.available_at is not null
     union all
     select lane.topic, oldest.available_at, oldest.id
     from unnest($1::text[], $2::bigint[], $3::uuid[]) as lane (topic, due_us, id)

@@ -8,6 +8,7 @@ use outboxd_core::due_bounds::{DueBounds, Poll, Polled, Starts};
 use outboxd_core::failure::Position;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use tracing::debug;
 use uuid::Uuid;
 
 use crate::claiming::ClaimState;
@@ -59,11 +60,15 @@ pub(crate) fn plan(bounds: &Mutex<DueBounds>) -> Poll {
     bounds.lock().plan(Instant::now().into_std())
 }
 
-pub(crate) async fn plan_scan(state: &ClaimState, records: &impl OutboxRecords, scan: Scan) -> Poll {
+/// Returns the poll for a scan. The first full scan also reads the rollups.
+pub(crate) async fn prepare_scan(state: &ClaimState, records: &impl OutboxRecords, scan: Scan) -> Poll {
     match scan {
         Scan::Full => {
-            // Polls are correct without the rollups, and the next scan tries again.
-            let _ = state.rollups_read.get_or_try_init(|| count_earlier_claims(&state.bounds, records)).await;
+            let read = state.rollups_read.get_or_try_init(|| count_earlier_claims(&state.bounds, records));
+            // Polls are correct without the rollups.
+            if let Err(error) = read.await {
+                debug!("cannot read which topics were busy, so the next scan tries again: {error}");
+            }
             state.bounds.lock().background_sweep(Instant::now().into_std())
         }
         Scan::Quick => state.bounds.lock().cheapest(),

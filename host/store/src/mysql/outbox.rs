@@ -90,7 +90,7 @@ impl DeliveryStore for MySql {
     }
 
     async fn live_topics(&self, scan: Scan) -> Result<Vec<(i64, String)>, StoreError> {
-        self.poll(&polling::plan_scan(&self.claim_state, self, scan).await).await
+        self.poll(&polling::prepare_scan(&self.claim_state, self, scan).await).await
     }
 
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {

@@ -397,6 +397,20 @@ async fn rows_with_missing_values_in_an_adopted_table_are_delivered_all_the_same
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
+async fn a_row_without_an_id_does_not_hide_the_messages_after_it() {
+    let (by_hand, _, store) = adopted("json").await;
+    let sql = "alter table by_hand drop constraint by_hand_pkey, alter column id drop not null;
+        insert into by_hand (id, topic, payload, available_at) values (null, 't', '1', '2001-01-01'), (default, 't', '2', default)";
+    by_hand.execute(sql).await.unwrap();
+
+    let due = store.outbox.due_topics().await.unwrap();
+
+    assert_eq!(Vec::from_iter(due.topics.iter().map(|due| &*due.topic)), ["t"]);
+    assert_eq!(payload(&store).await, Payload::Bytes(b"2".to_vec()));
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn rows_from_before_a_table_was_adopted_that_break_its_rule_stop_no_other() {
     let store = TestStore::postgres().await;
     let columns = "state text not null default 'pending', attempts int not null default 0, headers jsonb";

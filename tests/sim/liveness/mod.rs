@@ -10,9 +10,10 @@ mod world;
 
 use std::time::Duration;
 
-use outboxd_core::Order;
+use outboxd_core::{OnDead, Order};
+use outboxd_relay::delivery::RelayOptions;
 
-use self::plan::{Kind, Plan, Trouble};
+use self::plan::{Kind, Plan, Restart, Trouble};
 use self::rules::Outcomes;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -52,24 +53,32 @@ fn a_burst_of_bad_payloads_delays_no_valid_message() {
 
 #[test]
 fn retries_that_hang_leave_slots_for_first_attempts() {
-    for has_automatic_concurrency in [false, true] {
-        run(Plan { bad: Some(Kind::Hangs), traffic: 10 * MINUTE, has_automatic_concurrency, ..Plan::default() });
+    for concurrency in [Plan::default().concurrency, RelayOptions::AUTOMATIC] {
+        run(Plan { bad: Some(Kind::Hangs), traffic: 10 * MINUTE, concurrency, ..Plan::default() });
     }
     for (topics, order) in [(1, Order::None), (40, Order::None), (1, LIMITED), (40, LIMITED)] {
         let trouble = Trouble::Burst(Kind::HangsWhenRetried);
-        run(Plan { trouble, topics, order, restarts: true, traffic: MINUTE, quiet: MINUTE, ..Plan::default() });
+        run(Plan {
+            trouble,
+            topics,
+            order,
+            restart: Restart::Rolling,
+            traffic: MINUTE,
+            quiet: MINUTE,
+            ..Plan::default()
+        });
     }
 }
 
 #[test]
 fn an_outage_costs_few_requests_and_heals_by_itself() {
-    for (relays, restarts) in [(1, false), (3, false), (1, true)] {
+    for (relays, restart) in [(1, Restart::Never), (3, Restart::Never), (1, Restart::Rolling)] {
         let plan =
-            Plan { trouble: Trouble::Outage(4 * MINUTE), relays, restarts, every: MINUTE / 240, ..Plan::default() };
+            Plan { trouble: Trouble::Outage(4 * MINUTE), relays, restart, every: MINUTE / 240, ..Plan::default() };
 
         let outcomes = run(Plan { traffic: 4 * MINUTE, ..plan });
 
-        let most = if relays == 1 && !restarts { 1.5 } else { 2.0 };
+        let most = if relays == 1 && restart == Restart::Never { 1.5 } else { 2.0 };
         assert!(outcomes.failed_calls as f64 <= most * outcomes.delayed as f64, "too many requests: {outcomes:?}");
         assert!(outcomes.longest_recovery <= MINUTE / 2, "a slow recovery: {outcomes:?}");
     }
@@ -77,20 +86,26 @@ fn an_outage_costs_few_requests_and_heals_by_itself() {
 
 #[test]
 fn a_restart_does_not_retry_all_bad_messages_at_once() {
-    for (bad, relays, order, has_batches) in [
-        (Kind::Rejected, 1, Order::None, false),
-        (Kind::Rejected, 3, LIMITED, false),
-        (Kind::ThrowsLate, 1, Order::None, true),
+    let plain = Plan {
+        bad: Some(Kind::Rejected),
+        jitter: Some(1.0),
+        traffic: 10 * MINUTE,
+        quiet: MINUTE / 6,
+        ..Plan::default()
+    };
+    for plan in [
+        plain,
+        Plan { concurrency: 1, ..plain },
+        Plan { order: Order::ByKey { on_dead: OnDead::Skip }, ..plain },
+        Plan { relays: 3, order: LIMITED, ..plain },
+        Plan { bad: Some(Kind::ThrowsLate), has_batches: true, ..plain },
     ] {
-        let plan = Plan { bad: Some(bad), relays, order, has_batches, jitter: Some(1.0), ..Plan::default() };
-        let plan = Plan { traffic: 10 * MINUTE, quiet: MINUTE / 6, ..plan };
-
         let steady = run(plan);
-        let restarted = run(Plan { restart_at: Some(plan.traffic), ..plan });
+        let restarted = run(Plan { restart: Restart::AllAt(plan.traffic), ..plan });
 
         // The newest bad messages have failed too few times to rule out an outage.
         let woken = restarted.early_calls.saturating_sub(steady.early_calls);
-        assert!(woken < restarted.waiting / 3, "{woken} bad messages were woken: {plan:?}");
+        assert!(woken < restarted.retrying / 3, "{woken} bad messages were woken: {plan:?}");
     }
 }
 

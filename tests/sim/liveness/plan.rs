@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use outboxd_core::{OnDead, Order, RetryPolicy};
+use outboxd_relay::delivery::RelayOptions;
 
 use super::{HOUR, LIMITED, MINUTE};
 
@@ -47,19 +48,26 @@ pub enum Trouble {
     BadDeploy(Duration),
 }
 
+/// When the relays are replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Restart {
+    Never,
+    /// One after the other, shortly before the trouble ends.
+    Rolling,
+    AllAt(Duration),
+}
+
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     pub seed: u64,
     pub relays: usize,
-    /// Whether the relays are replaced, one after the other, shortly before the trouble ends.
-    pub restarts: bool,
-    /// When they are all replaced at once, if ever.
-    pub restart_at: Option<Duration>,
+    pub restart: Restart,
     /// How many topics the plugin serves.
     pub topics: u8,
     pub order: Order,
     pub has_batches: bool,
-    pub has_automatic_concurrency: bool,
+    /// `relay.concurrency`.
+    pub concurrency: usize,
     pub max_attempts: u32,
     /// The random number of every delay, so that the plain schedule is known. `None` draws them.
     pub jitter: Option<f64>,
@@ -78,12 +86,11 @@ impl Default for Plan {
         Plan {
             seed: 0,
             relays: 1,
-            restarts: false,
-            restart_at: None,
+            restart: Restart::Never,
             topics: 1,
             order: Order::None,
             has_batches: false,
-            has_automatic_concurrency: false,
+            concurrency: RelayOptions::default().concurrency,
             max_attempts: RetryPolicy::default().max_attempts,
             jitter: None,
             every: Duration::from_secs(1),
@@ -116,7 +123,7 @@ impl Plan {
         Plan {
             seed,
             relays: rng.usize(1..=3),
-            restarts: rng.u8(..3) == 0,
+            restart: if rng.u8(..3) == 0 { Restart::Rolling } else { Restart::Never },
             order,
             has_batches: order == Order::None && rng.bool(),
             jitter: rng.bool().then(|| 0.3 + 0.7 * rng.f64()),
@@ -125,7 +132,7 @@ impl Plan {
             bad: rng.bool().then_some(bad),
             trouble,
             quiet: 20 * MINUTE,
-            has_automatic_concurrency: rng.bool(),
+            concurrency: if rng.bool() { RelayOptions::AUTOMATIC } else { Plan::default().concurrency },
             ..Plan::default()
         }
     }

@@ -51,6 +51,8 @@ pub struct Outcomes {
     pub early_calls: usize,
     pub dead: usize,
     pub waiting: usize,
+    /// The waiting messages that have had a call.
+    pub retrying: usize,
 }
 
 impl Journal {
@@ -90,7 +92,10 @@ impl Journal {
             } else {
                 Some(message.at)
             };
-            outcomes.waiting += usize::from(delivered_at.is_none() && !dead.contains(id));
+            if delivered_at.is_none() && !dead.contains(id) {
+                outcomes.waiting += 1;
+                outcomes.retrying += usize::from(!message.calls.is_empty());
+            }
             outcomes.early_calls += self.check_schedule(message);
             let sent = message.calls.iter().filter(|call| call.had_effects).count();
             assert!(sent <= plan.max_attempts as usize, "a message was sent {sent} times: {message:?}");

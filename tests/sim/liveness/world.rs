@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::HOUR;
-use super::plan::{CALM, Kind, Plan, Trouble};
+use super::plan::{CALM, Kind, Plan, Restart, Trouble};
 use super::plugin::Folder;
 use super::rules::{Journal, Outcomes};
 use crate::assembly::{MEMORY_BUDGET, Routed, simulate};
@@ -43,11 +43,11 @@ impl World {
         let plan = &self.journal.plan;
         let mut relays: Vec<CancellationToken> = (0..plan.relays).map(|_| self.start()).collect();
         sleep((CALM + plan.trouble.lasts().max(CALM)).mul_f64(0.9)).await;
-        for relay in relays.iter_mut().filter(|_| plan.restarts) {
+        for relay in relays.iter_mut().filter(|_| plan.restart == Restart::Rolling) {
             std::mem::replace(relay, self.start()).cancel();
             sleep(Duration::from_secs(1)).await;
         }
-        if let Some(at) = plan.restart_at {
+        if let Restart::AllAt(at) = plan.restart {
             sleep(at - self.journal.now()).await;
             relays.iter_mut().for_each(|relay| std::mem::replace(relay, self.start()).cancel());
         }
@@ -57,10 +57,7 @@ impl World {
     fn start(&self) -> CancellationToken {
         let (dice, jitter) = (self.dice.clone(), self.journal.plan.jitter);
         let jitter = Arc::new(move || Jitter::new(jitter.unwrap_or_else(|| dice.draw(|rng| rng.f64()))));
-        let mut options = RelayOptions::default();
-        if self.journal.plan.has_automatic_concurrency {
-            options.concurrency = RelayOptions::AUTOMATIC;
-        }
+        let options = RelayOptions { concurrency: self.journal.plan.concurrency, ..RelayOptions::default() };
         let plugins = Arc::new(Routed(Folder::new(self.journal.clone())));
         let relay = Dispatcher::new(plugins, options.settings(MEMORY_BUDGET), jitter).relay(self.store.clone(), None);
         let shutdown = CancellationToken::new();

@@ -290,6 +290,13 @@ mod tests {
     }
 
     #[test]
+    fn a_new_version_wakes_a_message_that_failed_alone() {
+        let waits = [Wait { cause: Dependency::MESSAGE, is_slowed: false, ..SLOWED }];
+
+        assert_eq!(["v1", "v2"].map(|digest| Relay::start(digest).woken(0, &waits).len()), [0, 1]);
+    }
+
+    #[test]
     fn an_ordinary_backoff_delay_is_left_alone() {
         let mut relay = Relay::start("v1");
         let waits = [Wait { is_slowed: false, ..SLOWED }];

@@ -33,14 +33,14 @@ pub fn run_round(server: &Server, numbers: &Numbers, seed: Seed) -> Round {
     });
     let round = market.reckon(&stage, seed, began.elapsed());
     drop(relays);
-    round.judged(stage, duplicates_max).must_have_killed(numbers.kills)
+    round.judged(stage, duplicates_max(RELAYS)).must_have_killed(numbers.kills)
 }
 
 /// The most duplicates that one fault may cause.
-pub fn duplicates_max(cause: Cause) -> usize {
-    match cause {
+pub fn duplicates_max(relays: usize) -> impl Fn(Cause) -> usize {
+    move |cause| match cause {
         Cause::Fault(Kind::Killed | Kind::Paused) => held_max(),
-        Cause::Fault(_) | Cause::Silence => RELAYS * held_max(),
+        Cause::Fault(_) | Cause::Silence => relays * held_max(),
         Cause::Lapse => LAPSES_MAX,
     }
 }

@@ -6,16 +6,15 @@ use std::time::{Duration, Instant};
 
 use outboxd_test_support::wait_for;
 
-use crate::faults::Kind;
 use crate::nemesis::{Curfew, Numbers, harass_relay};
-use crate::round::{LAPSES_MAX, Market, Rare, Round, alone, block_on};
+use crate::round::{Market, Rare, Round, alone, block_on};
+use crate::scenario::{THINK_MAX, duplicates_max};
 use crate::seed::Seed;
-use crate::stage::{Lapses, Stage, held_max};
+use crate::stage::{Lapses, Stage};
 use crate::truth;
-use crate::verdict::Cause;
 
-const RELAYS: usize = 2;
-const THINK_MAX: Duration = Duration::from_millis(60);
+/// SQLite does not give its write lock to waiters in turn, so with more relays one may wait for most of a short lease.
+pub const RELAYS: usize = 2;
 /// The time after which no further fault begins, however slow the machine is.
 const ROUND_MAX: Duration = Duration::from_secs(300);
 const CHECK_EVERY: Duration = Duration::from_secs(3);
@@ -56,12 +55,7 @@ fn run_round(seed: Seed) -> Round {
     drop(relays);
     assert_sound(stage.database());
     println!("{} integrity checks of the file beside the kills, all ok", checks.into_inner() + 1);
-    let duplicates_max = |cause| match cause {
-        Cause::Fault(Kind::Killed | Kind::Paused) => held_max(),
-        Cause::Fault(_) | Cause::Silence => RELAYS * held_max(),
-        Cause::Lapse => LAPSES_MAX,
-    };
-    round.judged(stage, duplicates_max).must_have_killed(NUMBERS.kills)
+    round.judged(stage, duplicates_max(RELAYS)).must_have_killed(NUMBERS.kills)
 }
 
 fn assert_sound(database: &str) {

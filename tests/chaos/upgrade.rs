@@ -14,7 +14,7 @@ use crate::scenario::{RELAYS, ROUND_MAX, THINK_MAX, duplicates_max};
 use crate::seed::Seed;
 use crate::server::Server;
 use crate::stage::{Build, Lapses, Relay, Stage};
-use crate::truth;
+use crate::{sqlite, truth};
 
 /// The faults of each step.
 const FAULTS: Numbers = Numbers { kills: 60, pauses: 4, leaves: 4, database_kills: 3, ..Numbers::NONE };
@@ -22,18 +22,18 @@ const FAULTS: Numbers = Numbers { kills: 60, pauses: 4, leaves: 4, database_kill
 const DELIVERS_WITHIN: Duration = Duration::from_secs(120);
 
 struct Step {
-    relays_of_today: u32,
+    upgraded_percent: usize,
     migrate: &'static str,
     /// Whether the schema is today's at the end of the step.
     is_migrated: bool,
 }
 
 const STEPS: [Step; 5] = [
-    Step { relays_of_today: 0, migrate: "auto", is_migrated: false },
-    Step { relays_of_today: 2, migrate: "off", is_migrated: false },
-    Step { relays_of_today: 2, migrate: "auto", is_migrated: true },
-    Step { relays_of_today: 4, migrate: "auto", is_migrated: true },
-    Step { relays_of_today: 0, migrate: "auto", is_migrated: true },
+    Step { upgraded_percent: 0, migrate: "auto", is_migrated: false },
+    Step { upgraded_percent: 50, migrate: "off", is_migrated: false },
+    Step { upgraded_percent: 50, migrate: "auto", is_migrated: true },
+    Step { upgraded_percent: 100, migrate: "auto", is_migrated: true },
+    Step { upgraded_percent: 0, migrate: "auto", is_migrated: true },
 ];
 
 #[test]
@@ -97,7 +97,8 @@ fn upgrade(released: &Path, old_schema: i64, server: Option<&Server>, seed: Seed
     let build = Build { program: old.clone(), webhook: released.join("webhook.wasm") };
     let stage = Stage::of(build, server.map(|server| server.url.clone()), Lapses::Many, THINK_MAX);
     let market = Market::open(&stage, stage.database(), seed);
-    let mut relays: Vec<_> = (0..RELAYS).map(|_| stage.relay()).collect();
+    let count = if server.is_some() { RELAYS } else { sqlite::RELAYS };
+    let mut relays: Vec<_> = (0..count).map(|_| stage.relay()).collect();
     relays.iter_mut().for_each(Relay::start);
     relays.iter().for_each(|relay| wait_for_a_delivery(&stage, relay));
 
@@ -105,11 +106,11 @@ fn upgrade(released: &Path, old_schema: i64, server: Option<&Server>, seed: Seed
     for step in STEPS {
         let (seed, curfew) = (Seed(seeds.u64(..)), Curfew(Instant::now() + ROUND_MAX));
         thread::scope(|scope| {
-            for relay in &mut relays {
+            for (index, relay) in relays.iter_mut().enumerate() {
                 relay.kill();
-                relay.install(if relay.number < step.relays_of_today { &new } else { &old }, step.migrate);
+                relay.install(if index < count * step.upgraded_percent / 100 { &new } else { &old }, step.migrate);
                 relay.start();
-                scope.spawn(|| harass_relay(relay, RELAYS, &FAULTS, seed, curfew));
+                scope.spawn(|| harass_relay(relay, count, &FAULTS, seed, curfew));
             }
             if let Some(server) = server {
                 harass_database(server, &stage.faults, &FAULTS, seed, curfew);
@@ -122,7 +123,7 @@ fn upgrade(released: &Path, old_schema: i64, server: Option<&Server>, seed: Seed
 
     let round = market.reckon(&stage, seed, began.elapsed());
     drop(relays);
-    round.judged(stage, duplicates_max).must_have_seen(&[Rare::Recovered, Rare::Duplicate, Rare::InOrder])
+    round.judged(stage, duplicates_max(count)).must_have_seen(&[Rare::Recovered, Rare::Duplicate, Rare::InOrder])
 }
 
 /// A relay that never works would lose nothing either.

@@ -39,6 +39,9 @@ pub struct MemoryStore {
     claim_state: ClaimState,
 }
 
+/// The released type has this trait, which Tokio's `OnceCell` in its claim state would take away.
+impl std::panic::UnwindSafe for MemoryStore {}
+
 pub(crate) struct Table {
     pub(crate) rows: BTreeMap<MessageId, Row>,
     paused: BTreeSet<String>,

@@ -40,6 +40,9 @@ pub struct Tallying {
     missing_since: Mutex<Option<Instant>>,
 }
 
+/// The released type has this trait, which Tokio's mutex would take away.
+impl std::panic::UnwindSafe for Tallying {}
+
 /// The counts since the last write, by topic and cause.
 #[derive(Default)]
 struct Unwritten {

@@ -15,29 +15,33 @@ const BUDGETS: [(&str, f64, f64); 3] =
     [("builtin:webhook", 2.0, 320.0), ("JavaScript project", 5.0, 1000.0), ("Python", 20.0, 9200.0)];
 
 /// Under valgrind, `prctl` returns the address of a vDSO that isn't mapped, and rustix would read it. So strace makes it fail.
-const VALGRIND: &str = "strace -f -o /dev/null --seccomp-bpf -e trace=prctl -e inject=prctl:error=EINVAL \
+const COUNTING: &str = "strace -f -o /dev/null --seccomp-bpf -e trace=prctl -e inject=prctl:error=EINVAL \
     valgrind --quiet --tool=cachegrind --cache-sim=no --cachegrind-out-file=counts";
+/// The compiler process needs `prctl` to succeed, so here strace skips it. Valgrind runs one thread at a time, and more of them
+/// would only use up the compiler's CPU limit.
+const COMPILING: &str = "timeout -k 5 600 taskset -c 0 \
+    strace -f -o /dev/null --seccomp-bpf -e trace=prctl -e inject=prctl:retval=0 \
+    valgrind --quiet --tool=none --trace-children=yes";
 /// Valgrind can't map the pool's address space, and slows a call down.
 const UNDER_VALGRIND: (&str, &str) = ("pooling = 'off'", "limits = { cpu = '10s', deadline = '60s' }");
 
-/// Returns a line for each count that is over its budget, or missing.
+/// Returns a line for each count that is over its budget.
 pub async fn measure(stage: &Stage, report: &mut Report) -> Vec<String> {
     let (folder, target) = (tempfile::tempdir().expect("a temporary folder"), Target::start());
     let (senders, mut excesses) = (senders(folder.path()), Vec::new());
     for (name, faults_max, instructions_max) in BUDGETS {
         let sender = senders.iter().find(|sender| sender.name == name).expect("a sender");
         let plain = Project::new(sender, &target.url, "", "");
+        deliver(stage, &target, &plain, 1, page_faults).await;
         let faults = per_message(stage, &target, &plain, 2000, page_faults).await;
-        let mut counts = vec![(faults, faults_max, "page faults")];
-        if has_avx512() {
-            excesses.push(format!("{name}: instructions were not counted; use a CPU without AVX-512"));
-        } else {
-            let slow = Project::new(sender, &target.url, UNDER_VALGRIND.0, UNDER_VALGRIND.1);
-            let instructions = per_message(stage, &target, &slow, 200, instructions).await / 1000.0;
-            counts.push((instructions, instructions_max, "thousand instructions"));
-        }
+        let slow = Project::new(sender, &target.url, UNDER_VALGRIND.0, UNDER_VALGRIND.1);
+        deliver(stage, &target, &slow, 1, page_faults).await;
+        deliver(stage, &target, &slow, 1, compile_for_valgrind).await;
+        let instructions = per_message(stage, &target, &slow, 200, instructions).await / 1000.0;
 
-        for (count, most, unit) in counts {
+        for (count, most, unit) in
+            [(faults, faults_max, "page faults"), (instructions, instructions_max, "thousand instructions")]
+        {
             report.add(format!("counts, {name}, a message"), count, unit);
             excesses.extend(
                 (count > most).then(|| format!("{name}: {count:.0} {unit} per message, but the budget is {most}")),
@@ -47,12 +51,7 @@ pub async fn measure(stage: &Stage, report: &mut Report) -> Vec<String> {
     excesses
 }
 
-/// Valgrind doesn't emulate it, so a relay under valgrind can't use the plugins that were compiled for this CPU.
-fn has_avx512() -> bool {
-    std::fs::read_to_string("/proc/cpuinfo").expect("Linux").contains("avx512")
-}
-
-/// The first run compiles the plugin, and the difference of the other two leaves out the relay's start.
+/// The difference of two runs leaves out the relay's start. An earlier run must have compiled the plugin.
 async fn per_message(
     stage: &Stage,
     target: &Target,
@@ -60,15 +59,28 @@ async fn per_message(
     messages: u64,
     count: fn(&Project, &str) -> f64,
 ) -> f64 {
-    let run = async |messages: u64, count: fn(&Project, &str) -> f64| {
-        let outbox = stage.postgres(OnDelivered::Keep).await;
-        outbox.fill(messages, 1).await;
-        let counted = count(project, &outbox.url);
-        assert_eq!(target.received(), messages);
-        counted
-    };
-    run(1, page_faults).await;
-    (run(2 * messages, count).await - run(messages, count).await) / messages as f64
+    let run = |messages| deliver(stage, target, project, messages, count);
+    (run(2 * messages).await - run(messages).await) / messages as f64
+}
+
+async fn deliver<T>(
+    stage: &Stage,
+    target: &Target,
+    project: &Project,
+    messages: u64,
+    run: fn(&Project, &str) -> T,
+) -> T {
+    let outbox = stage.postgres(OnDelivered::Keep).await;
+    outbox.fill(messages, 1).await;
+    let result = run(project, &outbox.url);
+    assert_eq!(target.received(), messages);
+    result
+}
+
+/// Compiles the plugin again if this CPU has features that valgrind doesn't emulate, such as AVX-512. On a slow one, Python then
+/// exceeds the compiler's CPU limit.
+fn compile_for_valgrind(project: &Project, database: &str) {
+    run_once(project.relay(COMPILING, database));
 }
 
 fn page_faults(project: &Project, database: &str) -> f64 {
@@ -84,12 +96,11 @@ fn page_faults(project: &Project, database: &str) -> f64 {
 }
 
 fn instructions(project: &Project, database: &str) -> f64 {
-    run_once(project.relay(VALGRIND, database));
+    run_once(project.relay(COUNTING, database));
     let counts = std::fs::read_to_string(project.path().join("counts")).expect("valgrind's counts");
     counts.lines().find_map(|line| line.strip_prefix("summary: ")?.trim().parse().ok()).expect("a sum")
 }
 
 fn run_once(mut relay: Command) {
-    let output = relay.arg("--once").output().expect("outboxd starts");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(relay.arg("--once").status().expect("outboxd starts").success());
 }

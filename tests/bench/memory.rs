@@ -30,8 +30,8 @@ pub async fn measure(stage: &Stage, report: &mut Report, messages: u64) {
     }
 }
 
-/// Measures a relay with automatic concurrency whose target takes 200 ms: in a burst of `seconds`, and after the idle
-/// instances have expired. The relays rest side by side.
+/// Measures a relay with automatic concurrency whose target takes 200 ms: in a burst of `seconds`, and after a `rest`
+/// in which it frees the memory. The relays rest side by side.
 pub async fn burst(stage: &Stage, report: &mut Report, seconds: u64, rest: Duration) {
     let (folder, mut resting) = (tempfile::tempdir().expect("a temporary folder"), Vec::new());
     for sender in senders(folder.path()) {

@@ -3,7 +3,7 @@
 use tracing::{info, warn};
 use wasmtime::{Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
 
-use crate::compile::strict_config;
+use crate::compile::{Compiler, strict_config};
 use crate::limits::{MEMORIES_MAX, MEMORY_BYTES_MAX, TABLE_ELEMENTS_MAX, TABLES_MAX};
 
 /// The most core instances in one component, including adapters and shims.
@@ -37,9 +37,11 @@ pub enum Pooling {
 }
 
 /// Builds the engine for all guests of this process. `slots` is the maximum number of concurrent calls.
-pub(crate) fn guest_engine(pooling: Pooling, slots: usize) -> wasmtime::Result<Engine> {
+pub(crate) fn guest_engine(pooling: Pooling, slots: usize, compiler: &Compiler) -> wasmtime::Result<Engine> {
     let build = |pool: Option<&PoolingAllocationConfig>| {
         let mut config = strict_config();
+        // Trimming the pool compiles an empty module, which must not start a thread per core.
+        config.parallel_compilation(matches!(compiler, Compiler::InProcess));
         if let Some(pool) = pool {
             config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool.clone()));
         }
@@ -69,6 +71,10 @@ fn instances(calls: usize) -> u32 {
     (2 * calls + calls / 2 + calls.min(IDLE_BUILT_INS_MAX) + SPARE_INSTANCES).min(INSTANCES_MAX) as u32
 }
 
+pub(super) fn warm_slots_max(calls: usize) -> u32 {
+    instances(calls).min(WARM_SLOTS_MAX)
+}
+
 /// Returns whether idle instances have to make room. Only the largest pools can't hold them beside all calls.
 pub(crate) fn is_nearly_full(engine: &Engine, calls: usize) -> bool {
     let room = u64::from(instances(calls)) - SPARE_INSTANCES as u64;
@@ -94,7 +100,7 @@ fn pool(calls: usize) -> PoolingAllocationConfig {
         .max_memory_size(MEMORY_BYTES_MAX as usize)
         .linear_memory_keep_resident(resident_bytes)
         .table_keep_resident(64 << 10)
-        .max_unused_warm_slots(slots.min(WARM_SLOTS_MAX))
+        .max_unused_warm_slots(warm_slots_max(calls))
         .decommit_batch_size(1)
         .pagemap_scan(Enabled::Auto);
     pool
@@ -113,7 +119,7 @@ mod tests {
 
     #[test]
     fn the_largest_relay_has_room_for_the_largest_guest_in_each_slot() {
-        guest_engine(Pooling::On, POOLED_CALLS_MAX).unwrap();
+        guest_engine(Pooling::On, POOLED_CALLS_MAX, &Compiler::InProcess).unwrap();
     }
 
     #[test]

@@ -21,6 +21,7 @@ pub(crate) mod idle;
 pub(crate) mod instance;
 pub(crate) mod limiter;
 pub(crate) mod output;
+mod pool_trim;
 pub(crate) mod reuse;
 pub(crate) mod script;
 pub(crate) mod shared;

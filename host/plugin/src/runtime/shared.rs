@@ -15,6 +15,7 @@ use wasmtime::component::Linker;
 use super::call_state::CallState;
 use super::engine::{IDLE_BUILT_INS_MAX, Pooling, guest_engine};
 use super::limiter::MemoryBudget;
+use super::pool_trim;
 use super::threads::GuestThreads;
 use super::ticker::Ticker;
 use crate::compile::Compiler;
@@ -102,7 +103,10 @@ pub(crate) struct Sandbox {
 
 impl Sandbox {
     pub(crate) fn new(options: SandboxOptions) -> Result<Sandbox, String> {
-        let engine = guest_engine(options.pooling, options.slots).map_err(|error| format!("no sandbox: {error:#}"))?;
+        let engine = guest_engine(options.pooling, options.slots, &options.compiler)
+            .map_err(|error| format!("no sandbox: {error:#}"))?;
+        pool_trim::start(&engine, options.slots)
+            .map_err(|error| format!("cannot start the thread that frees plugins' memory: {error}"))?;
         let link = |profile| linker(&engine, profile).map_err(|error| format!("no sandbox: {error:#}"));
         let cores = || std::thread::available_parallelism().map_or(2, |cores| cores.get());
         let threads = options.threads.unwrap_or_else(cores).max(1);

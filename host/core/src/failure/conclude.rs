@@ -312,6 +312,24 @@ mod tests {
     }
 
     #[test]
+    fn a_head_that_has_probed_waits_no_longer_than_it_has_been_failing_unless_its_next_attempt_is_the_last() {
+        let head = Claim { order: Order::ByKey { on_dead: crate::OnDead::Block }, ..claim() };
+        let outcome = retry(None);
+        let delay = |claim: &Claim, plain_ms, attempt| {
+            let past = after(Wait { plain_ms, failing_ms: 299_000, ..Wait::default() }, SECOND);
+            let ended = Ended { attempt: Attempt(attempt), ..ended(claim, &past, &outcome) };
+            ended.limit_backoff_after_probes(ended.conclude(None, || Jitter::new(1.0))).wait.unwrap().delay_ms / 1000
+        };
+
+        assert_eq!(delay(&head, 1_801_000, 14), 300);
+        assert_eq!(delay(&head, 1_801_000, 24), 5400);
+        assert_eq!([delay(&head, 0, 14), delay(&claim(), 1_801_000, 14)], [3600, 3600]);
+        let past = after(Wait { plain_ms: 1_801_000, failing_ms: 299_000, ..Wait::default() }, SECOND);
+        let throttled = ended(&head, &past, &outcome).conclude_throttled(9, || Jitter::new(1.0));
+        assert_eq!(throttled.unwrap().wait.unwrap().delay_ms, 300_000);
+    }
+
+    #[test]
     fn the_time_since_the_first_failure_is_carried_on() {
         let past = after(Wait { failing_ms: 60_000, ..Wait::default() }, SECOND);
 

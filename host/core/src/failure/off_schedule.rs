@@ -47,7 +47,8 @@ impl Ended<'_> {
         }
         let policy = RetryPolicy { max_attempts: u32::MAX, ..self.policy.clone() };
         let attempt = Attempt(self.attempt.0.saturating_add(repeats.into()));
-        let mut conclusion = Ended { policy: &policy, attempt, ..*self }.conclude(None, draw);
+        let repeat = Ended { policy: &policy, attempt, ..*self };
+        let mut conclusion = repeat.limit_backoff_after_probes(repeat.conclude(None, draw));
         if let Transition::Pending { after, reason, error } = conclusion.transition {
             conclusion.transition = Transition::Released { after, reason, error };
         }
@@ -60,17 +61,16 @@ impl Ended<'_> {
     /// A probe that sent nothing uses no attempt. One that did borrows its attempt, so those come more rarely, and the last
     /// attempts make up for the time.
     pub fn probe_sooner(&self, mut conclusion: Conclusion, had_effects: bool) -> Conclusion {
-        let is_head = matches!(self.claim.order, Order::ByKey { .. }) && self.claim.message.key.is_some();
         let (Transition::Pending { after, reason, error }, Some(wait)) =
             (&mut conclusion.transition, &mut conclusion.wait)
         else {
             return conclusion;
         };
-        if !is_head || self.target != Target::Failed || self.past.expires_in.is_some_and(|left| left < *after) {
+        if !self.is_head() || self.target != Target::Failed || self.past.expires_in.is_some_and(|left| left < *after) {
             return conclusion;
         }
         let requested = self.requested(&conclusion.rest);
-        let shortest = PROBE_EVERY.max(self.policy.backoff.base).max(requested).max(conclusion.rest.time);
+        let shortest = self.shortest_probe_delay(&conclusion.rest);
         let interval = shortest.max(self.past.failing_for() / if had_effects { 2 } else { 60 });
         let lead = self.lead();
         let attempts_left = self.policy.max_attempts.saturating_sub(self.attempt.0);
@@ -96,5 +96,30 @@ impl Ended<'_> {
                 Transition::Released { after: *after, reason: *reason, error: std::mem::take(error) };
         }
         conclusion
+    }
+
+    /// Limits the delay of an ordered key's head to the time that it has been failing, if its probes have borrowed more than
+    /// that. They raised its attempt's number, so one more failure after an outage would block the key for the longest delay.
+    pub fn limit_backoff_after_probes(&self, mut conclusion: Conclusion) -> Conclusion {
+        let longest = self.shortest_probe_delay(&conclusion.rest).max(self.past.failing_for());
+        if let (Transition::Pending { after, .. }, Some(wait)) = (&mut conclusion.transition, &mut conclusion.wait)
+            && self.is_head()
+            && !wait.is_slowed
+            && self.lead() > longest
+            && !self.policy.is_final(Attempt(self.attempt.0.saturating_add(1)))
+        {
+            *after = longest.min(*after);
+            wait.delay_ms = milliseconds(*after);
+            wait.earliest_ms = wait.earliest_ms.min(wait.delay_ms);
+        }
+        conclusion
+    }
+
+    fn is_head(&self) -> bool {
+        matches!(self.claim.order, Order::ByKey { .. }) && self.claim.message.key.is_some()
+    }
+
+    fn shortest_probe_delay(&self, rest: &Rest) -> Duration {
+        PROBE_EVERY.max(self.policy.backoff.base).max(self.requested(rest)).max(rest.time)
     }
 }

@@ -51,8 +51,10 @@ pub fn conclude(
     {
         wait.cause = Dependency::MESSAGE;
     }
-    let is_down = outages.lock().is_down(plugin, ended.cause, now());
-    (if is_down { ended.probe_sooner(conclusion, result.had_effects) } else { conclusion }, is_noisy)
+    if outages.lock().is_down(plugin, ended.cause, now()) {
+        conclusion = ended.probe_sooner(conclusion, result.had_effects);
+    }
+    (ended.limit_backoff_after_probes(conclusion), is_noisy)
 }
 
 /// Returns whether the target has said that it is overloaded, which is no fault of the message.

@@ -88,6 +88,25 @@ async fn a_backlog_waits_in_the_table_and_continues_after_a_restart() {
 }
 
 #[test]
+fn a_relay_with_full_slots_does_not_keep_waking_what_another_holds_back() {
+    let cell = Cell { call: 60.0, relays: 3, slots: Some(2), messages: 60, ..Cell::of("tenant-head-503") };
+
+    let figures = simulate(run(cell));
+
+    assert!(figures.holds < 15.0, "{figures:?}");
+}
+
+#[test]
+fn probes_do_not_lengthen_the_backoff_of_an_ordered_key_once_its_target_accepts_others() {
+    let cell = Cell { shape: Shape::Ordered, call: 60.0, relays: 3, slots: Some(2), messages: 60, ..Cell::of("four") };
+
+    let figures = simulate(run(cell));
+
+    // The target is busy for about 20 minutes, and a head that it refuses then waits at most as long again.
+    assert!(figures.p99 < 2400.0, "{figures:?}");
+}
+
+#[test]
 fn batches_wait_in_the_table_until_their_turn_and_return_full() {
     let figures = simulate(run(Cell { shape: Shape::Batches, messages: 600, ..Cell::of("trickle-ra") }));
 

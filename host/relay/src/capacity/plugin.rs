@@ -24,6 +24,8 @@ pub struct PluginAccount<M> {
     pub outboxes: Outboxes<M>,
     pub held_back: HeldBack<M>,
     pub prefetch: Prefetch,
+    /// How many of its messages have started so far.
+    pub starts: u64,
     /// Set if it takes batches. Each of its messages then starts at once, and waits in the plugin's collector.
     batch: Option<BatchSize>,
     /// Its batch calls in flight, and their messages.
@@ -48,6 +50,7 @@ impl<M> PluginAccount<M> {
             outboxes: Outboxes::new(),
             held_back: HeldBack::new(),
             prefetch: Prefetch::new(now),
+            starts: 0,
             batch: None,
             batch_calls: 0,
             batched_messages: 0,
@@ -165,6 +168,7 @@ impl<M> PluginAccount<M> {
             Some((queued, turn)) => (queued, Some(turn)),
             None => (self.outboxes.pop(self.may_retry())?, None),
         };
+        self.starts += 1;
         self.bucket = self.bucket(1, now).map(|bucket| (bucket, now));
         self.outboxes.change(queued.facts.outbox, |account| {
             account.running += 1;

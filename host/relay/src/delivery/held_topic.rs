@@ -31,6 +31,8 @@ pub struct HeldTopic {
     pass: Option<Pass>,
     next_survey: Option<Instant>,
     pages: usize,
+    /// How many of its plugin's messages this relay has started.
+    starts: u64,
     pub read_at: Option<Instant>,
     /// One moment on the database's clock, in microseconds, and on the relay's.
     clock: Option<(i64, Instant)>,
@@ -43,6 +45,8 @@ struct Line {
     last_due: Instant,
     window: Duration,
     unpaced_wake: usize,
+    /// The time and the topic's `starts` at its last wake without a pace.
+    last_unpaced: Option<(Instant, u64)>,
     /// How many pages have served it. One in eight gives it its oldest messages.
     wakes: usize,
 }
@@ -86,7 +90,14 @@ impl HeldTopic {
     }
 
     fn saw(&mut self, cause: Dependency, due: Instant, seen_at: Instant) -> &mut Line {
-        let new = Line { seen_at, last_due: due, window: FIRST_WINDOW, unpaced_wake: FIRST_WAKE, wakes: 0 };
+        let new = Line {
+            seen_at,
+            last_due: due,
+            window: FIRST_WINDOW,
+            unpaced_wake: FIRST_WAKE,
+            last_unpaced: None,
+            wakes: 0,
+        };
         let line = self.lines.entry(cause).or_insert(new);
         line.seen_at = line.seen_at.max(seen_at);
         if due > line.last_due + line.window / 8 {
@@ -97,8 +108,10 @@ impl HeldTopic {
     }
 
     /// The lines that want messages take turns, and every other page continues a pass.
-    pub fn next_read(&mut self, wanted: Wanted, now: Instant) -> Option<Read> {
-        let wanting = Vec::from_iter(self.lines.iter().filter(|(cause, _)| wanted(**cause) != Some(0)));
+    pub fn next_read(&mut self, wanted: Wanted, starts: u64, now: Instant) -> Option<Read> {
+        self.starts = starts;
+        let wants_any = |cause, line: &Line| wanted(cause).unwrap_or_else(|| line.unpaced_count(starts, now)) > 0;
+        let wanting = Vec::from_iter(self.lines.iter().filter(|(cause, line)| wants_any(**cause, line)));
         self.pass = self.pass.filter(|pass| pass.is_survey || !wanting.is_empty());
         let is_passes_turn = self.pass.is_some() && self.pages.is_multiple_of(2);
         if let Some((cause, line)) = wanting.get(self.pages / 2 % wanting.len().max(1))
@@ -127,6 +140,7 @@ impl HeldTopic {
         if read.newest_of.is_some() {
             messages.reverse();
         }
+        let starts = self.starts;
         let mut left = BTreeMap::new();
         let mut remaining: BTreeMap<Dependency, Instant> = BTreeMap::new();
         let mut chosen = Vec::new();
@@ -138,7 +152,9 @@ impl HeldTopic {
                 Some((own, _)) => own == cause || page.next.is_none() || page_end >= Some(line.last_due),
                 None => !only_counts && (line.wants_oldest(now) || wanted(cause).is_none()),
             };
-            let left = left.entry(cause).or_insert_with(|| if is_served { line.wake_count(wanted(cause)) } else { 0 });
+            let left = left
+                .entry(cause)
+                .or_insert_with(|| if is_served { line.wake_count(wanted(cause), starts, now) } else { 0 });
             match left.checked_sub(1) {
                 Some(fewer) => {
                     *left = fewer;
@@ -178,10 +194,23 @@ impl Line {
         self.wakes.is_multiple_of(8) || self.last_due <= now + self.window
     }
 
-    fn wake_count(&mut self, wanted: Option<usize>) -> usize {
-        self.wakes = self.wakes.wrapping_add(usize::from(wanted != Some(0)));
-        let next = if wanted.is_none() { PAGE.min(2 * self.unpaced_wake) } else { FIRST_WAKE };
-        wanted.unwrap_or(std::mem::replace(&mut self.unpaced_wake, next))
+    /// Returns how many messages to wake without a pace: at most two for each that this relay has started, plus one per second.
+    /// While its slots are full, they would go to another relay, which may have to hold them back again.
+    fn unpaced_count(&self, starts: u64, now: Instant) -> usize {
+        let earned = |(at, before): (Instant, u64)| 2 * starts.saturating_sub(before) + (now - at).as_secs();
+        self.last_unpaced.map_or(PAGE, |last| earned(last) as usize).min(self.unpaced_wake)
+    }
+
+    fn wake_count(&mut self, wanted: Option<usize>, starts: u64, now: Instant) -> usize {
+        let count = wanted.unwrap_or_else(|| self.unpaced_count(starts, now));
+        self.wakes = self.wakes.wrapping_add(usize::from(count > 0));
+        if wanted.is_some() {
+            self.unpaced_wake = FIRST_WAKE;
+        } else if count > 0 {
+            self.unpaced_wake = PAGE.min(self.unpaced_wake + count);
+            self.last_unpaced = Some((now, starts));
+        }
+        count
     }
 
     /// Follows a page that went `from` one due time `until` another, or to the end. `remaining` is its newest message left.

@@ -23,6 +23,8 @@ pub struct Target {
 
 pub struct State {
     rng: fastrand::Rng,
+    /// The random refusals of each message. Backoff magnifies bad luck, so every queue must get the same ones.
+    luck: Vec<fastrand::Rng>,
     servers: BTreeMap<Option<usize>, Server>,
     /// When the target's behavior changes. Seconds, like all times here.
     onset: f64,
@@ -68,9 +70,11 @@ impl Target {
     pub fn new(cell: Cell) -> Target {
         let messages = cell.messages();
         let mut rng = fastrand::Rng::with_seed(!cell.seed);
+        let mut luck = rng.clone();
         let state = State {
             phase: rng.f64(),
             rng,
+            luck: messages.iter().map(|_| luck.fork()).collect(),
             servers: BTreeMap::new(),
             onset: f64::INFINITY,
             expected: messages.iter().filter(|message| message.tenant != 0 || !cell.has("tenant")).count(),
@@ -98,7 +102,7 @@ impl Target {
     pub async fn request(&self, numbers: &[usize]) -> Response {
         let now = self.started.elapsed().as_secs_f64();
         let is_bad = numbers.iter().all(|number| self.is_bad(*number));
-        let admitted = self.state().admit(&self.cell, &self.messages[numbers[0]], numbers.len(), is_bad, now);
+        let admitted = self.state().admit(&self.cell, &self.messages[numbers[0]], numbers, is_bad, now);
         let refusal = if self.cell.has("late") { Duration::from_secs_f64(self.cell.call) } else { PROMPT };
         let took = admitted.map_or(refusal, |(queued, work)| Duration::from_secs_f64(queued + work));
         sleep(took.min(self.cell.timeout())).await;
@@ -153,14 +157,14 @@ impl State {
         &mut self,
         cell: &Cell,
         message: &Message,
-        count: usize,
+        numbers: &[usize],
         is_bad: bool,
         now: f64,
     ) -> Result<(f64, f64), (u16, f64)> {
         self.requests.push(now);
         self.in_flight += 1;
         self.in_flight_max = self.in_flight_max.max(self.in_flight);
-        if self.requests.len() * count >= cell.messages / 5 {
+        if self.requests.len() * numbers.len() >= cell.messages / 5 {
             self.onset = self.onset.min(now);
         }
         let server = self.servers.entry(message.key.filter(|_| cell.shape == Shape::Endpoints)).or_default();
@@ -168,13 +172,14 @@ impl State {
         server.free_at.resize(if kind == "four" { 4 } else { 16 }, 0.0);
         server.check_quota(kind, self.phase, now).map_err(|wait| (429, wait))?;
         let since_onset = now - self.onset;
+        let luck = self.luck[numbers[0]].f64();
         let is_refused = match kind {
             "blip" if (0.0..1.0).contains(&since_onset) => return Err((429, 1.0)),
             "outage" => (0.0..240.0).contains(&since_onset),
             "four" => server.free_at[0] > now,
-            "third" => self.rng.f64() < 1.0 / 3.0,
-            "half" => self.rng.f64() < 0.5,
-            "most" => self.rng.f64() < 0.8,
+            "third" => luck < 1.0 / 3.0,
+            "half" => luck < 0.5,
+            "most" => luck < 0.8,
             _ => is_bad,
         };
         if is_refused {

@@ -1,13 +1,16 @@
 //! Counts page faults and instructions per message, which show a regression without a clock. Needs valgrind and strace.
 
+use std::path::Path;
 use std::process::Command;
 
+use outboxd::plugin::{PluginHost, Pooling};
 use outboxd_store::OnDelivered;
 
 use crate::report::Report;
 use crate::senders::{Project, senders};
 use crate::stage::Stage;
 use crate::target::Target;
+use crate::webhook;
 
 /// The most page faults, and thousands of instructions, per message. Linux before 6.7 can't report which pages an instance has
 /// written, and causes more faults.
@@ -15,13 +18,8 @@ const BUDGETS: [(&str, f64, f64); 3] =
     [("builtin:webhook", 2.0, 320.0), ("JavaScript project", 5.0, 1000.0), ("Python", 20.0, 9200.0)];
 
 /// Under valgrind, `prctl` returns the address of a vDSO that isn't mapped, and rustix would read it. So strace makes it fail.
-const COUNTING: &str = "strace -f -o /dev/null --seccomp-bpf -e trace=prctl -e inject=prctl:error=EINVAL \
-    valgrind --quiet --tool=cachegrind --cache-sim=no --cachegrind-out-file=counts";
-/// The compiler process needs `prctl` to succeed, so here strace skips it. Valgrind runs one thread at a time, and more of them
-/// would only use up the compiler's CPU limit.
-const COMPILING: &str = "timeout -k 5 600 taskset -c 0 \
-    strace -f -o /dev/null --seccomp-bpf -e trace=prctl -e inject=prctl:retval=0 \
-    valgrind --quiet --tool=none --trace-children=yes";
+const VALGRIND: &str =
+    "strace -f -o /dev/null --seccomp-bpf -e trace=prctl -e inject=prctl:error=EINVAL valgrind --quiet";
 /// Valgrind can't map the pool's address space, and slows a call down.
 const UNDER_VALGRIND: (&str, &str) = ("pooling = 'off'", "limits = { cpu = '10s', deadline = '60s' }");
 
@@ -36,7 +34,7 @@ pub async fn measure(stage: &Stage, report: &mut Report) -> Vec<String> {
         let faults = per_message(stage, &target, &plain, 2000, page_faults).await;
         let slow = Project::new(sender, &target.url, UNDER_VALGRIND.0, UNDER_VALGRIND.1);
         deliver(stage, &target, &slow, 1, page_faults).await;
-        deliver(stage, &target, &slow, 1, compile_for_valgrind).await;
+        compile_for_valgrind(&slow);
         let instructions = per_message(stage, &target, &slow, 200, instructions).await / 1000.0;
 
         for (count, most, unit) in
@@ -63,13 +61,13 @@ async fn per_message(
     (run(2 * messages).await - run(messages).await) / messages as f64
 }
 
-async fn deliver<T>(
+async fn deliver(
     stage: &Stage,
     target: &Target,
     project: &Project,
     messages: u64,
-    run: fn(&Project, &str) -> T,
-) -> T {
+    run: fn(&Project, &str) -> f64,
+) -> f64 {
     let outbox = stage.postgres(OnDelivered::Keep).await;
     outbox.fill(messages, 1).await;
     let result = run(project, &outbox.url);
@@ -77,10 +75,26 @@ async fn deliver<T>(
     result
 }
 
-/// Compiles the plugin again if this CPU has features that valgrind doesn't emulate, such as AVX-512. On a slow one, Python then
-/// exceeds the compiler's CPU limit.
-fn compile_for_valgrind(project: &Project, database: &str) {
-    run_once(project.relay(COMPILING, database));
+/// Compiles the plugin again if this CPU has features that valgrind doesn't emulate, such as AVX-512. That takes too long for a
+/// relay's compiler process, so the benchmark does it. Valgrind runs only one thread at a time.
+fn compile_for_valgrind(project: &Project) {
+    let mut command = Command::new("timeout");
+    command
+        .args(["-k", "5", "1800"])
+        .args(VALGRIND.split_whitespace())
+        .arg("--tool=none")
+        .env("RAYON_NUM_THREADS", "1");
+    command.arg(std::env::current_exe().expect("its own path")).arg("--compile").arg(project.path());
+    assert!(command.status().expect("valgrind starts").success());
+}
+
+/// Adds the project's plugin to its cache.
+pub async fn compile(project: &Path) {
+    let mut options = webhook::options(&project.join("plugins"));
+    options.cache_dir = Some(project.join("cache/compiled"));
+    options.sandbox.pooling = Pooling::Off;
+    let plugins = PluginHost::check(options).await.expect("the plugin host starts").plugins;
+    assert!(plugins[0].is_live(), "{:?}", plugins[0].error);
 }
 
 fn page_faults(project: &Project, database: &str) -> f64 {
@@ -96,7 +110,9 @@ fn page_faults(project: &Project, database: &str) -> f64 {
 }
 
 fn instructions(project: &Project, database: &str) -> f64 {
-    run_once(project.relay(COUNTING, database));
+    run_once(
+        project.relay(&format!("{VALGRIND} --tool=cachegrind --cache-sim=no --cachegrind-out-file=counts"), database),
+    );
     let counts = std::fs::read_to_string(project.path().join("counts")).expect("valgrind's counts");
     counts.lines().find_map(|line| line.strip_prefix("summary: ")?.trim().parse().ok()).expect("a sum")
 }

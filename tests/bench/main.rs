@@ -83,6 +83,9 @@ struct Args {
     /// Print one JSON object instead of a table.
     #[arg(long)]
     json: bool,
+    /// Only compile the plugin of this project, for `counts`.
+    #[arg(long, hide = true)]
+    compile: Option<std::path::PathBuf>,
     /// Ignored; `cargo bench` adds it.
     #[arg(long, hide = true)]
     bench: bool,
@@ -99,6 +102,9 @@ fn main() {
     // The runtime is the same as in `outboxd run`.
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("a runtime");
+    if let Some(project) = &args.compile {
+        return runtime.block_on(counts::compile(project));
+    }
     let report = runtime.block_on(measure(&args));
     match args.json {
         true => println!("{}", report.json()),
@@ -210,7 +216,8 @@ async fn measure(args: &Args) -> Report {
         memory::measure(&stage, &mut report, args.messages).await;
     }
     if wanted("burst") {
-        memory::burst(&stage, &mut report, 4 * args.seconds, Duration::from_secs(15 * args.seconds)).await;
+        memory::burst(&stage, &mut report, 4 * args.seconds, Duration::from_secs(if args.quick { 15 } else { 240 }))
+            .await;
     }
     // It needs valgrind, strace and an optimised build.
     if args.only.iter().any(|only| only == "counts") {

@@ -125,18 +125,7 @@ impl Plugin {
     pub async fn load(target: &Target, file: Option<&Path>, more: &str) -> Plugin {
         let folder = tempfile::tempdir().expect("a temporary folder");
         install(folder.path(), &target.url, file, more);
-        let secrets = [("KEY".into(), secret())].into_iter().collect();
-        let options = PluginOptions {
-            dir: folder.path().into(),
-            default_concurrency: CONCURRENCY,
-            ceiling: Ceiling {
-                private_networks: vec!["127.0.0.0/8".parse().expect("a network")],
-                ..Ceiling::default()
-            },
-            sandbox: SandboxOptions { secrets, ..SandboxOptions::default() },
-            ..PluginOptions::default()
-        };
-        let host = PluginHost::start(options).expect("the plugin host starts");
+        let host = PluginHost::start(options(folder.path())).expect("the plugin host starts");
         // A source file's top level may outlast a scan.
         while host.handlers().route("t0").is_none() {
             host.scan_once().await;
@@ -162,6 +151,18 @@ pub fn install(folder: &Path, url: &str, file: Option<&Path>, more: &str) {
          private_networks = [\"127.0.0.0/8\"]\nsecrets.KEY = []\n[settings]\nurl = {url:?}\nsecret = \"KEY\"\n"
     );
     std::fs::write(folder.join("webhook.toml"), manifest).expect("the manifest is written");
+}
+
+/// Returns the options that load a folder from [`install`].
+pub fn options(folder: &Path) -> PluginOptions {
+    let secrets = [("KEY".into(), secret())].into_iter().collect();
+    PluginOptions {
+        dir: folder.into(),
+        default_concurrency: CONCURRENCY,
+        ceiling: Ceiling { private_networks: vec!["127.0.0.0/8".parse().expect("a network")], ..Ceiling::default() },
+        sandbox: SandboxOptions { secrets, ..SandboxOptions::default() },
+        ..PluginOptions::default()
+    }
 }
 
 /// The value of the secret `KEY`.

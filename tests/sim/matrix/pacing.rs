@@ -89,11 +89,14 @@ async fn a_backlog_waits_in_the_table_and_continues_after_a_restart() {
 
 #[test]
 fn a_relay_with_full_slots_does_not_keep_waking_what_another_holds_back() {
-    let cell = Cell { call: 60.0, relays: 3, slots: Some(2), messages: 60, ..Cell::of("tenant-head-503") };
+    for cell in [
+        Cell { call: 60.0, relays: 3, slots: Some(2), messages: 60, ..Cell::of("tenant-head-503") },
+        Cell { call: 20.0, relays: 3, messages: 400, ..Cell::of("half-429") },
+    ] {
+        let figures = simulate(run(cell));
 
-    let figures = simulate(run(cell));
-
-    assert!(figures.holds < 15.0, "{figures:?}");
+        assert!(figures.holds < 10.0, "{cell}: {figures:?}");
+    }
 }
 
 #[test]

@@ -45,8 +45,8 @@ struct Line {
     last_due: Instant,
     window: Duration,
     unpaced_wake: usize,
-    /// The time and the topic's `starts` at its last wake without a pace.
-    last_unpaced: Option<(Instant, u64)>,
+    /// The time and the topic's `starts` at its last wake.
+    last_wake: Option<(Instant, u64)>,
     /// How many pages have served it. One in eight gives it its oldest messages.
     wakes: usize,
 }
@@ -90,14 +90,8 @@ impl HeldTopic {
     }
 
     fn saw(&mut self, cause: Dependency, due: Instant, seen_at: Instant) -> &mut Line {
-        let new = Line {
-            seen_at,
-            last_due: due,
-            window: FIRST_WINDOW,
-            unpaced_wake: FIRST_WAKE,
-            last_unpaced: None,
-            wakes: 0,
-        };
+        let new =
+            Line { seen_at, last_due: due, window: FIRST_WINDOW, unpaced_wake: FIRST_WAKE, last_wake: None, wakes: 0 };
         let line = self.lines.entry(cause).or_insert(new);
         line.seen_at = line.seen_at.max(seen_at);
         if due > line.last_due + line.window / 8 {
@@ -110,7 +104,7 @@ impl HeldTopic {
     /// The lines that want messages take turns, and every other page continues a pass.
     pub fn next_read(&mut self, wanted: Wanted, starts: u64, now: Instant) -> Option<Read> {
         self.starts = starts;
-        let wants_any = |cause, line: &Line| wanted(cause).unwrap_or_else(|| line.unpaced_count(starts, now)) > 0;
+        let wants_any = |cause, line: &Line| line.wake_count(wanted(cause), starts, now) > 0;
         let wanting = Vec::from_iter(self.lines.iter().filter(|(cause, line)| wants_any(**cause, line)));
         self.pass = self.pass.filter(|pass| pass.is_survey || !wanting.is_empty());
         let is_passes_turn = self.pass.is_some() && self.pages.is_multiple_of(2);
@@ -152,9 +146,8 @@ impl HeldTopic {
                 Some((own, _)) => own == cause || page.next.is_none() || page_end >= Some(line.last_due),
                 None => !only_counts && (line.wants_oldest(now) || wanted(cause).is_none()),
             };
-            let left = left
-                .entry(cause)
-                .or_insert_with(|| if is_served { line.wake_count(wanted(cause), starts, now) } else { 0 });
+            let left =
+                left.entry(cause).or_insert_with(|| if is_served { line.wake(wanted(cause), starts, now) } else { 0 });
             match left.checked_sub(1) {
                 Some(fewer) => {
                     *left = fewer;
@@ -194,21 +187,20 @@ impl Line {
         self.wakes.is_multiple_of(8) || self.last_due <= now + self.window
     }
 
-    /// Returns how many messages to wake without a pace: at most two for each that this relay has started, plus one per second.
-    /// While its slots are full, they would go to another relay, which may have to hold them back again.
-    fn unpaced_count(&self, starts: u64, now: Instant) -> usize {
+    /// Returns how many messages to wake: at most two for each that this relay has started since the last wake, plus one per
+    /// second. While its slots are full, they would go to another relay, which may have to hold them back again.
+    fn wake_count(&self, wanted: Option<usize>, starts: u64, now: Instant) -> usize {
         let earned = |(at, before): (Instant, u64)| 2 * starts.saturating_sub(before) + (now - at).as_secs();
-        self.last_unpaced.map_or(PAGE, |last| earned(last) as usize).min(self.unpaced_wake)
+        self.last_wake.map_or(usize::MAX, |last| earned(last) as usize).min(wanted.unwrap_or(self.unpaced_wake))
     }
 
-    fn wake_count(&mut self, wanted: Option<usize>, starts: u64, now: Instant) -> usize {
-        let count = wanted.unwrap_or_else(|| self.unpaced_count(starts, now));
-        self.wakes = self.wakes.wrapping_add(usize::from(count > 0));
-        if wanted.is_some() {
-            self.unpaced_wake = FIRST_WAKE;
-        } else if count > 0 {
-            self.unpaced_wake = PAGE.min(self.unpaced_wake + count);
-            self.last_unpaced = Some((now, starts));
+    /// Notes a wake, and returns its count.
+    fn wake(&mut self, wanted: Option<usize>, starts: u64, now: Instant) -> usize {
+        let count = self.wake_count(wanted, starts, now);
+        self.unpaced_wake = if wanted.is_none() { PAGE.min(self.unpaced_wake + count) } else { FIRST_WAKE };
+        if count > 0 {
+            self.wakes = self.wakes.wrapping_add(1);
+            self.last_wake = Some((now, starts));
         }
         count
     }

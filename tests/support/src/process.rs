@@ -102,3 +102,17 @@ pub fn proportional_mib(process: u32) -> f64 {
     let kib = sums.lines().find_map(|line| line.strip_prefix("Pss:")?.split_whitespace().next()?.parse::<f64>().ok());
     kib.expect("a proportional size") / 1024.0
 }
+
+/// Counts the addresses of this process whose page is in memory or in swap.
+pub fn resident_pages(addresses: &[usize]) -> usize {
+    use std::os::unix::fs::FileExt;
+    let page_size = Command::new("getconf").arg("PAGESIZE").output().expect("getconf runs").stdout;
+    let page_size: usize = String::from_utf8_lossy(&page_size).trim().parse().expect("a number");
+    let pagemap = std::fs::File::open("/proc/self/pagemap").expect("Linux");
+    let is_resident = |address: &&usize| {
+        let mut entry = [0; 8];
+        pagemap.read_exact_at(&mut entry, (*address / page_size * 8) as u64).expect("an entry");
+        u64::from_ne_bytes(entry) >> 62 != 0
+    };
+    addresses.iter().filter(is_resident).count()
+}

@@ -72,9 +72,9 @@ fn free_oldest_slot(engine: &Engine) -> wasmtime::Result<()> {
     Ok(thread::scope(|scope| thread::Builder::new().spawn_scoped(scope, fail_to_start).map(drop))?)
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
 mod tests {
-    use std::os::unix::fs::FileExt;
+    use outboxd_test_support::process::resident_pages;
 
     use super::*;
     use crate::compile::Compiler;
@@ -103,17 +103,6 @@ mod tests {
         (store, [address, address + PAGE])
     }
 
-    /// Counts the addresses whose page is in memory or in swap.
-    fn resident(addresses: &[usize]) -> usize {
-        let pagemap = std::fs::File::open("/proc/self/pagemap").unwrap();
-        let is_resident = |address: &&usize| {
-            let mut entry = [0; 8];
-            pagemap.read_exact_at(&mut entry, (*address / rustix::param::page_size() * 8) as u64).unwrap();
-            u64::from_ne_bytes(entry) >> 62 != 0
-        };
-        addresses.iter().filter(is_resident).count()
-    }
-
     #[test]
     fn the_memory_of_each_burst_is_freed_while_steady_and_running_calls_keep_theirs() {
         let _alone = ONE_TRIMMER.lock();
@@ -128,18 +117,18 @@ mod tests {
                 let on_a_new_thread = |_| thread::scope(|scope| scope.spawn(|| call(&bursty)).join().unwrap());
                 let instances = Vec::from_iter((0..burst).map(on_a_new_thread));
                 let unused = Vec::from_iter(instances.into_iter().flat_map(|(_, addresses)| addresses));
-                assert_eq!(resident(&unused), unused.len());
+                assert_eq!(resident_pages(&unused), unused.len());
 
                 for _ in 0..passes * STEPS {
                     drop(reused.0);
                     trimmer.step(&engine).unwrap();
                     // With many cores, the smallest pool has one unused slot per shard.
-                    assert!(calls == 1 || resident(&reused.1) == 2);
+                    assert!(calls == 1 || resident_pages(&reused.1) == 2);
                     reused = call(&steady);
                 }
 
                 let unused = Vec::from_iter(unused.into_iter().filter(|address| !reused.1.contains(address)));
-                assert_eq!([resident(&unused), resident(&running)], [0, 2]);
+                assert_eq!([resident_pages(&unused), resident_pages(&running)], [0, 2]);
             }
         }
     }
@@ -153,10 +142,10 @@ mod tests {
         let addresses = call(&plugin).1;
         trimmer.step(&engine).unwrap();
         drop(plugin);
-        assert_eq!(resident(&addresses), 1);
+        assert_eq!(resident_pages(&addresses), 1);
 
         (0..3 * STEPS).for_each(|_| trimmer.step(&engine).unwrap());
 
-        assert_eq!((resident(&addresses), trimmer.steps_left), (0, 0));
+        assert_eq!((resident_pages(&addresses), trimmer.steps_left), (0, 0));
     }
 }

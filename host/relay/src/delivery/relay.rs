@@ -377,7 +377,27 @@ impl Relay {
         let (end, background) = (CancellationToken::new(), TaskTracker::new());
         let stopping = CancellationToken::new();
         let slots = self.shared.slots.clone();
-        let waker = Arc::new(Waker::new(self.store.clone(), self.plugins.clone(), slots, until == Until::NothingIsDue));
+        let wanted =
+            move |plugin: &str, pace| slots.with(|capacity, now| capacity.plugins.get(plugin)?.wanted(pace, now));
+        // Each of those retries would fail and return to the line, so a single run would last as long as the outage.
+        let slots = self.shared.slots.clone();
+        let is_left = move |plugin: &str, pace| {
+            until == Until::NothingIsDue
+                && slots.with(|capacity, now| {
+                    capacity.plugins.get(plugin).is_some_and(|plugin| plugin.held_back.refuses_all_retries(pace, now))
+                })
+        };
+        let slots = self.shared.slots.clone();
+        let starts = move |plugin: &str| {
+            slots.with(|capacity, _| capacity.plugins.get(plugin).map_or(0, |plugin| plugin.starts))
+        };
+        let waker = Arc::new(Waker::new(
+            self.store.clone(),
+            self.plugins.clone(),
+            Box::new(wanted),
+            Box::new(is_left),
+            Box::new(starts),
+        ));
         tokio::spawn(waker.clone().run(results.retry.clone(), stopping.clone()).in_current_span());
         let recovers = until == Until::Stopped && self.store.can_wake();
         let recovery =

@@ -14,9 +14,8 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::attempt::Leased;
 use super::held_topic::{HeldTopic, PAGE, Read};
-use super::slots::{Slots, now};
+use super::slots::now;
 
 /// The interval between rounds of pages. It is at least four times as long as they took.
 const PAGE_EVERY: Duration = Duration::from_millis(100);
@@ -25,11 +24,20 @@ const TOPICS_AT_ONCE: usize = 16;
 /// More messages are woken once the last ones have been claimed, but a backlog holds that up no longer than this.
 const CLAIMED_WITHIN: Duration = Duration::from_secs(1);
 
+/// Asks about one of a plugin's paces.
+type OfPace<T> = Box<dyn Fn(&str, Dependency) -> T + Send + Sync>;
+
+/// Returns how many of a plugin's messages this relay has started.
+type Starts = Box<dyn Fn(&str) -> u64 + Send + Sync>;
+
 pub struct Waker {
     store: Arc<dyn DeliveryStore>,
     plugins: Arc<dyn Plugins>,
-    slots: Arc<Slots<Leased>>,
-    is_single_run: bool,
+    /// How many messages it wants, or `None` if it slows nothing.
+    wanted: OfPace<Option<usize>>,
+    /// Whether its messages are left for a later run.
+    is_left: OfPace<bool>,
+    starts: Starts,
     topics: Mutex<BTreeMap<Arc<str>, HeldTopic>>,
     has_work: Notify,
 }
@@ -38,10 +46,11 @@ impl Waker {
     pub fn new(
         store: Arc<dyn DeliveryStore>,
         plugins: Arc<dyn Plugins>,
-        slots: Arc<Slots<Leased>>,
-        is_single_run: bool,
+        wanted: OfPace<Option<usize>>,
+        is_left: OfPace<bool>,
+        starts: Starts,
     ) -> Waker {
-        Waker { store, plugins, slots, is_single_run, topics: Mutex::default(), has_work: Notify::new() }
+        Waker { store, plugins, wanted, is_left, starts, topics: Mutex::default(), has_work: Notify::new() }
     }
 
     /// Notes that a message was released to wait for a pace.
@@ -77,25 +86,12 @@ impl Waker {
     /// Returns whether it has messages to wake.
     pub fn has_messages(&self) -> bool {
         let is_awaited =
-            |name: &str, cause| self.plugins.route(name).is_some_and(|route| !self.is_left(&route.plugin, cause));
+            |name: &str, cause| self.plugins.route(name).is_some_and(|route| !(self.is_left)(&route.plugin, cause));
         self.topics.lock().iter().any(|(name, topic)| topic.causes().any(|cause| is_awaited(name, cause)))
     }
 
-    /// Returns whether a line's messages are left for a later run. Each of those retries would fail and return to the line, so a
-    /// single run would last as long as the outage.
-    fn is_left(&self, plugin: &str, cause: Dependency) -> bool {
-        self.is_single_run
-            && self.slots.with(|capacity, now| {
-                capacity.plugins.get(plugin).is_some_and(|plugin| plugin.held_back.refuses_all_retries(cause, now))
-            })
-    }
-
-    /// Returns how many messages a line wants, or `None` if it isn't paced.
     fn wanted(&self, plugin: &str, cause: Dependency) -> Option<usize> {
-        if self.is_left(plugin, cause) {
-            return Some(0);
-        }
-        self.slots.with(|capacity, now| capacity.plugins.get(plugin)?.wanted(cause, now))
+        if (self.is_left)(plugin, cause) { Some(0) } else { (self.wanted)(plugin, cause) }
     }
 
     /// Runs until `end` is cancelled. `woken` is notified when messages have become due.
@@ -155,9 +151,7 @@ impl Waker {
                 *topic = HeldTopic::default();
                 continue;
             };
-            let starts =
-                self.slots.with(|capacity, _| capacity.plugins.get(&route.plugin).map_or(0, |plugin| plugin.starts));
-            let read = topic.next_read(&|cause| self.wanted(&route.plugin, cause), starts, now());
+            let read = topic.next_read(&|cause| self.wanted(&route.plugin, cause), (self.starts)(&route.plugin), now());
             pages.extend(read.map(|read| NextPage {
                 topic: name.clone(),
                 plugin: route.plugin,

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::ops::RangeInclusive;
+use std::time::{Duration, Instant};
 
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::sql::execute;
@@ -127,16 +128,20 @@ fn after_ten_minutes_the_copies_are_discarded_unless_another_relay_delivers_them
         webhook("component = 'builtin:webhook'\ntopics = ['mail/orders']\nlimits.rate = '2/m'", &receiver.url("/mail"));
     write(&stage.path().join("elsewhere/slow.toml"), slow);
     let _other = stage.relay_with(&["--plugins", "elsewhere"]);
+    let removed_at = Instant::now();
     for name in ["crm", "mail"] {
         fs::remove_file(stage.plugins().join(format!("{name}.toml"))).unwrap();
         relay.wait_for_log(&format!("plugin {name} was removed"));
     }
 
-    for number in 0..116 {
-        execute(&stage.database, &format!("insert into outbox (topic, payload) values ('orders', '{number}')"));
-        std::thread::sleep(std::time::Duration::from_secs(5));
+    // An event after the ten minutes would get no copy.
+    let mut published = 0;
+    while removed_at.elapsed() < Duration::from_secs(585) {
+        execute(&stage.database, &format!("insert into outbox (topic, payload) values ('orders', '{published}')"));
+        published += 1;
+        std::thread::sleep(Duration::from_secs(5));
     }
 
     relay.wait_for_log("\"mail/orders\" are not discarded");
-    wait_for_rows(&stage, "reason = 'discarded'", 116);
+    wait_for_rows(&stage, "reason = 'discarded'", published);
 }

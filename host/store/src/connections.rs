@@ -14,15 +14,13 @@ use tracing::warn;
 
 use crate::StoreError;
 use crate::error::{READ_ONLY, is_read_only, within};
+use crate::job::{Job, Output, Work, job};
 use crate::servers::pool::Borrower;
 use crate::way::{Times, Way};
 
 /// The longest wait of a settle or a renewal for a lock; the relay then tries again. With a longer one a single locked
 /// row would hold up all others.
 pub(crate) const SETTLE_LOCK_TIMEOUT: Duration = Duration::from_millis(150);
-
-/// The future of a statement that borrows its connection.
-pub(crate) type Work<'c, T> = Pin<Box<dyn Future<Output = Result<T, sqlx::Error>> + Send + 'c>>;
 
 /// Opens a connection and sets up its session.
 pub(crate) type Opener<C> = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<C, StoreError>> + Send>> + Send + Sync>;
@@ -90,6 +88,10 @@ impl<C: Writable> Connections<C> {
         T: Send + 'static,
         F: for<'c> FnOnce(&'c mut C) -> Work<'c, T> + Send + 'static,
     {
+        Ok(self.run_job(job(work)).await?.take())
+    }
+
+    pub(crate) async fn run_job(&self, work: Job<C>) -> Result<Output, StoreError> {
         let own = match self {
             Connections::Own(pool) => pool,
             Connections::Shared(borrower) => return borrower.run(work).await,

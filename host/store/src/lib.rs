@@ -26,6 +26,7 @@ mod endpoints;
 mod error;
 mod from_row;
 mod invalid_topics;
+mod job;
 mod key_updates;
 mod lookahead;
 mod memory;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use sqlx::mysql::MySqlConnection;
+use sqlx::mysql::{MySqlConnection, MySqlRow};
 
 use super::Statements;
 use super::driver::{MySqlConnector, connector};
@@ -12,9 +12,10 @@ use super::session::{Readable, SILENCE_S_MAX, Session, answer, whole_seconds};
 use super::wake::Probe;
 use crate::admin::purge::Undeletable;
 use crate::claiming::ClaimState;
-use crate::connections::{Connections, Opener, SETTLE_LOCK_TIMEOUT, Work};
+use crate::connections::{Connections, Opener, SETTLE_LOCK_TIMEOUT};
 use crate::effects::BinaryGate;
 use crate::error::mysql_error;
+use crate::job::{Output, Work};
 use crate::refusals::Refusals;
 use crate::row::milliseconds;
 use crate::servers::admission::Class;
@@ -94,6 +95,9 @@ impl MySql {
     }
 }
 
+/// Like a [`Job`](crate::job::Job), but it can run again after a deadlock.
+type RepeatableJob = Box<dyn for<'s, 'c> FnMut(&'s mut Session<'c>) -> Work<'s, Output> + Send>;
+
 /// Connections with the same settings.
 pub(super) struct Group {
     connections: Connections<MySqlConnection>,
@@ -133,14 +137,17 @@ impl Group {
         T: Send + 'static,
         F: for<'s, 'c> FnOnce(&'s mut Session<'c>) -> Work<'s, T> + Clone + Send + 'static,
     {
+        Ok(self.run_job(Box::new(move |session| Output::of(work.clone()(session)))).await?.take())
+    }
+
+    async fn run_job(&self, mut work: RepeatableJob) -> Result<Output, StoreError> {
         let (sql, lock_timeout) = (self.sql.clone(), self.lock_timeout);
         let tried = self.connections.run(move |connection| {
             Box::pin(async move {
                 let (mut session, started) = (Session::new(connection, &sql), Instant::now());
                 loop {
-                    let once = work.clone();
-                    let done = match once(&mut session).await {
-                        Ok(done) => session.send::<()>().await.map(|_| done),
+                    let done = match work(&mut session).await {
+                        Ok(done) => session.send_raw().await.map(|_| done),
                         failed => failed,
                     };
                     let said = done.as_ref().err().and_then(answer).map(mysql_error);
@@ -180,7 +187,15 @@ impl Group {
     }
 
     pub(super) async fn rows<T: Readable>(&self, statement: Sql) -> Result<Vec<T>, StoreError> {
-        self.run(move |session| Box::pin(session.rows(statement))).await
+        Ok(self.raw_rows(statement).await?.iter().map(T::from_row).collect::<Result<_, _>>()?)
+    }
+
+    async fn raw_rows(&self, statement: Sql) -> Result<Vec<MySqlRow>, StoreError> {
+        self.run(move |session| {
+            session.queue(statement);
+            Box::pin(session.send_raw())
+        })
+        .await
     }
 
     /// Runs a statement on a writable server and returns how many rows it matched.

@@ -67,11 +67,15 @@ impl<'c> Session<'c> {
 
     /// Sends the queued statements and answers the rows of all.
     pub(super) async fn send<T: Readable>(&mut self) -> sqlx::Result<Vec<T>> {
+        self.send_raw().await?.iter().map(T::from_row).collect()
+    }
+
+    pub(super) async fn send_raw(&mut self) -> sqlx::Result<Vec<MySqlRow>> {
         let mut rows = Vec::new();
         for packet in std::mem::take(&mut self.packets) {
             rows.extend(sqlx::raw_sql(AssertSqlSafe(packet)).fetch_all(&mut *self.connection).await?);
         }
-        rows.iter().map(T::from_row).collect()
+        Ok(rows)
     }
 
     pub(super) async fn rows<T: Readable>(&mut self, statement: Sql) -> sqlx::Result<Vec<T>> {

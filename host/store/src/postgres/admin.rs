@@ -192,14 +192,17 @@ impl Postgres {
     }
 
     async fn fetch<T: for<'r> FromRow<'r, PgRow>>(&self, reader: Reader, query: Bound) -> Result<Vec<T>, StoreError> {
+        Ok(self.fetch_raw(reader, query).await?.iter().map(T::from_row).collect::<Result<_, _>>()?)
+    }
+
+    async fn fetch_raw(&self, reader: Reader, query: Bound) -> Result<Vec<PgRow>, StoreError> {
         let group = match reader {
             Reader::Claim => &self.claims,
             Reader::Settle => &self.settles,
             Reader::Attempt => &self.checkpoints,
             Reader::Maintenance | Reader::Operator => &self.people,
         };
-        let rows = group.run(move |connection| Box::pin(query.fetch_all(connection))).await?;
-        Ok(rows.iter().map(T::from_row).collect::<Result<_, _>>()?)
+        group.run(move |connection| Box::pin(query.fetch_all(connection))).await
     }
 
     async fn scan_query(

@@ -15,8 +15,9 @@ use super::wake::Listener;
 use crate::admin::purge::Undeletable;
 use crate::cancellations::LongLease;
 use crate::claiming::ClaimState;
-use crate::connections::{Connections, Opener, Work};
+use crate::connections::{Connections, Opener};
 use crate::effects::BinaryGate;
+use crate::job::{Job, Output, Work, job};
 use crate::refusals::Refusals;
 use crate::servers::poll::Member;
 use crate::wake::Signal;
@@ -142,20 +143,13 @@ impl Group {
         Group { guard: Some(Box::new(guard)), ..self }
     }
 
-    /// Runs `work` on a connection of this group; behind a pooler it is one transaction.
+    /// Runs `work` on a connection of this group. Behind a pooler it is one transaction, since only that pins a server connection.
     pub(crate) async fn run<T, F>(&self, work: F) -> Result<T, StoreError>
     where
         T: Send + 'static,
         F: for<'c> FnOnce(&'c mut PgConnection) -> Work<'c, T> + Send + 'static,
     {
-        if let Some(guard) = &self.guard {
-            return guard.run(&self.connections, work).await;
-        }
-        match self.begin.clone() {
-            None => self.connections.run(work).await,
-            // Only a transaction pins a server connection behind the pooler.
-            Some(begin) => self.within(begin, work).await,
-        }
+        Ok(self.run_job(self.begin.clone(), job(work)).await?.take())
     }
 
     /// Runs `work`, which is several statements, as one transaction.
@@ -164,27 +158,24 @@ impl Group {
         T: Send + 'static,
         F: for<'c> FnOnce(&'c mut PgConnection) -> Work<'c, T> + Send + 'static,
     {
+        let begin = self.begin.clone().unwrap_or_else(|| "begin".into());
+        Ok(self.run_job(Some(begin), job(work)).await?.take())
+    }
+
+    /// Runs `work` in the transaction that `begin` starts, if any. An error closes the connection, which ends the transaction too.
+    async fn run_job(&self, begin: Option<Arc<str>>, work: Job<PgConnection>) -> Result<Output, StoreError> {
         if let Some(guard) = &self.guard {
             return guard.run(&self.connections, work).await;
         }
-        self.within(self.begin.clone().unwrap_or_else(|| "begin".into()), work).await
-    }
-
-    /// An error closes the connection, which ends the transaction too.
-    async fn within<T, F>(&self, begin: Arc<str>, work: F) -> Result<T, StoreError>
-    where
-        T: Send + 'static,
-        F: for<'c> FnOnce(&'c mut PgConnection) -> Work<'c, T> + Send + 'static,
-    {
-        self.connections
-            .run(move |connection| {
-                Box::pin(async move {
-                    sqlx::raw_sql(sqlx::AssertSqlSafe(begin)).execute(&mut *connection).await?;
-                    let answer = work(&mut *connection).await?;
-                    sqlx::raw_sql("commit").execute(&mut *connection).await?;
-                    Ok(answer)
-                })
+        let Some(begin) = begin else { return self.connections.run_job(work).await };
+        let transaction: Job<PgConnection> = Box::new(move |connection| {
+            Box::pin(async move {
+                sqlx::raw_sql(sqlx::AssertSqlSafe(begin)).execute(&mut *connection).await?;
+                let output = work(&mut *connection).await?;
+                sqlx::raw_sql("commit").execute(&mut *connection).await?;
+                Ok(output)
             })
-            .await
+        });
+        self.connections.run_job(transaction).await
     }
 }

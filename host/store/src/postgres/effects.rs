@@ -10,8 +10,8 @@ use uuid::Uuid;
 
 use super::Postgres;
 use crate::StoreError;
-use crate::connections::Work;
 use crate::effects::Effects;
+use crate::job::Work;
 use crate::row::milliseconds;
 
 type Query = sqlx::query::Query<'static, sqlx::Postgres, PgArguments>;

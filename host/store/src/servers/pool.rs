@@ -17,7 +17,8 @@ use self::check::{Checks, Responses};
 use super::admission::{Class, Request};
 use super::budget::{Budget, Slot};
 use crate::StoreError;
-use crate::connections::{Opener, Work, Writable, discard, hang_up, renew};
+use crate::connections::{Opener, Writable, discard, hang_up, renew};
+use crate::job::{Job, Output};
 use crate::way::{Times, Way};
 
 /// After a statement that took this long, the next one of its outbox and purpose is in [`Class::Slow`].
@@ -241,11 +242,7 @@ impl<C: Writable> Borrower<C> {
     }
 
     /// Runs `work` in a task that owns its connection.
-    pub(crate) async fn run<T, F>(self: &Arc<Self>, work: F) -> Result<T, StoreError>
-    where
-        T: Send + 'static,
-        F: for<'c> FnOnce(&'c mut C) -> Work<'c, T> + Send + 'static,
-    {
+    pub(crate) async fn run(self: &Arc<Self>, work: Job<C>) -> Result<Output, StoreError> {
         let (pool, class) = (&self.pool, self.request.class);
         let (held, checked) = loop {
             pool.wait_until_ready(class).await?;
@@ -297,11 +294,7 @@ impl<C: Writable> Borrower<C> {
         }
     }
 
-    async fn run_now<T, F>(&self, work: F, checked: Option<Pooled<C>>, now: Instant) -> Result<T, StoreError>
-    where
-        T: Send + 'static,
-        F: for<'c> FnOnce(&'c mut C) -> Work<'c, T> + Send + 'static,
-    {
+    async fn run_now(&self, work: Job<C>, checked: Option<Pooled<C>>, now: Instant) -> Result<Output, StoreError> {
         let (pool, deadline) = (&self.pool, now + self.pool.give_up_after);
         let mut pooled = match checked.or_else(|| pool.take(&self.settings, now)) {
             Some(idle) => {

@@ -162,11 +162,14 @@ impl Sqlite {
         reader: Reader,
         query: Bound,
     ) -> Result<Vec<T>, StoreError> {
-        let rows = match reader {
-            Reader::Operator => self.ask(move |connection| Box::pin(query.fetch_all(connection))).await?,
-            _ => self.read(move |connection| Box::pin(query.fetch_all(connection))).await?,
-        };
-        Ok(rows.iter().map(T::from_row).collect::<Result<_, _>>()?)
+        Ok(self.fetch_raw(reader, query).await?.iter().map(T::from_row).collect::<Result<_, _>>()?)
+    }
+
+    async fn fetch_raw(&self, reader: Reader, query: Bound) -> Result<Vec<SqliteRow>, StoreError> {
+        match reader {
+            Reader::Operator => self.ask(move |connection| Box::pin(query.fetch_all(connection))).await,
+            _ => self.read(move |connection| Box::pin(query.fetch_all(connection))).await,
+        }
     }
 
     /// Runs `first`, and `then` in the same transaction if its count of changed rows `asks_for_it`. Returns both counts.

@@ -14,7 +14,8 @@ use sqlx::{AssertSqlSafe, Row as _};
 
 use super::statements::names;
 use super::{Node, Shard};
-use crate::connections::{Connections, Work};
+use crate::connections::Connections;
+use crate::job::{Job, Output};
 use crate::{Pooler, StoreError, StoreOptions, UrlReader};
 
 /// Opens no connection yet.
@@ -33,10 +34,10 @@ pub(crate) struct Guard {
     starts_at_home: AtomicBool,
 }
 
-enum Tried<T, F> {
-    Done(T),
+enum Tried {
+    Done(Output),
     /// The work has not run.
-    Elsewhere(Node, F),
+    Elsewhere(Node, Job<PgConnection>),
 }
 
 impl Guard {
@@ -55,11 +56,11 @@ impl Guard {
     }
 
     /// Runs `work` as one transaction. `home` leads to the node where the shard was discovered.
-    pub(crate) async fn run<T, F>(&self, home: &Connections<PgConnection>, work: F) -> Result<T, StoreError>
-    where
-        T: Send + 'static,
-        F: for<'c> FnOnce(&'c mut PgConnection) -> Work<'c, T> + Send + 'static,
-    {
+    pub(crate) async fn run(
+        &self,
+        home: &Connections<PgConnection>,
+        work: Job<PgConnection>,
+    ) -> Result<Output, StoreError> {
         let starts_at_home = self.starts_at_home.load(Relaxed);
         let moved = self.moved.lock().as_ref().filter(|_| !starts_at_home).map(|(_, connections)| connections.clone());
         let tried = self.try_on(moved.as_deref().unwrap_or(home), work).await;
@@ -86,11 +87,11 @@ impl Guard {
     }
 
     /// An error closes the connection, which ends the transaction too.
-    async fn try_on<T, F>(&self, connections: &Connections<PgConnection>, work: F) -> Result<Tried<T, F>, StoreError>
-    where
-        T: Send + 'static,
-        F: for<'c> FnOnce(&'c mut PgConnection) -> Work<'c, T> + Send + 'static,
-    {
+    async fn try_on(
+        &self,
+        connections: &Connections<PgConnection>,
+        work: Job<PgConnection>,
+    ) -> Result<Tried, StoreError> {
         let begin = self.begin.clone();
         connections
             .run(move |connection| {

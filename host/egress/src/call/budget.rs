@@ -1,5 +1,6 @@
 //! The per-call budget for requests, connections and bytes, and the call's access to secrets.
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Deref;
@@ -29,7 +30,10 @@ use crate::http::placeholders::literal;
 
 /// The outgoing traffic of one call. All of the guest's ways to send share one policy and one budget, as do clones.
 #[derive(Clone)]
-pub struct CallEgress(Arc<Shared>);
+pub struct CallEgress(
+    // A trait object, or the compiler would prove all of `Shared` to be `Send` again for each of the sandbox's host functions.
+    Arc<dyn Borrow<Shared> + Send + Sync>,
+);
 
 /// The part of a [`CallEgress`] that its clones share.
 pub struct Shared {
@@ -82,7 +86,7 @@ impl Deref for CallEgress {
     type Target = Shared;
 
     fn deref(&self) -> &Shared {
-        &self.0
+        (*self.0).borrow()
     }
 }
 

@@ -84,6 +84,9 @@ impl Shared {
 /// Checks the schema, and creates the outbox if that is allowed.
 type Recheck = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<(), StoreError>> + Send>> + Send + Sync>;
 
+/// Returns how the relay stopped, and whether it claimed any message.
+type Running<'a> = Pin<Box<dyn Future<Output = (Stopped, Result<bool, StoreError>)> + Send + 'a>>;
+
 /// Delivers the messages of one outbox. Any number of relays may share a database.
 pub struct Relay {
     pub(crate) outbox: Option<Arc<str>>,
@@ -179,19 +182,25 @@ impl Relay {
     /// Like [`Relay::run`], but after `stop` the calls in flight have until their deadline. The grace period starts only at
     /// `shutdown`.
     pub async fn run_and_drain(&self, stop: CancellationToken, shutdown: CancellationToken) -> Stopped {
-        let work = self.start(Until::Stopped);
-        // With `Until::Stopped`, this never returns an error.
-        let _ = self.deliver(Until::Stopped, &work.attempts, &stop).await;
-        self.stop(work, Some(shutdown)).await
+        // With `Until::Stopped`, delivery never returns an error.
+        let (stopped, _) = self.run_until(Until::Stopped, stop, Some(shutdown)).await;
+        stopped
     }
 
     /// Delivers all due messages and returns. It waits for rate limits and pacing, but not for retries or paused keys. It returns
     /// on the first database error.
     pub async fn run_once(&self, shutdown: CancellationToken) -> Result<Once, StoreError> {
-        let work = self.start(Until::NothingIsDue);
-        let delivered = self.deliver(Until::NothingIsDue, &work.attempts, &shutdown).await;
-        let stopped = self.stop(work, None).await;
+        let (stopped, delivered) = self.run_until(Until::NothingIsDue, shutdown, None).await;
         Ok(Once { stopped, has_claimed: delivered? })
+    }
+
+    /// Not an `async fn`, which would be compiled in each crate that awaits it, and optimized only as much as that crate.
+    fn run_until(&self, until: Until, stop: CancellationToken, shutdown: Option<CancellationToken>) -> Running<'_> {
+        Box::pin(async move {
+            let work = self.start(until);
+            let delivered = self.deliver(until, &work.attempts, &stop).await;
+            (self.stop(work, shutdown).await, delivered)
+        })
     }
 
     /// Runs the planner's steps, and returns whether any message was claimed.

@@ -55,7 +55,7 @@ jobs:
       # The next run compiles our own crates again anyway, and they would fill most of the cache.
       - run: cargo clean --workspace --target-dir ~/.cache/outboxd/target
 
-  # Fails if a test that needs a server or root isn't marked as ignored.
+  # Fails if a test that needs a server or root isn't marked as ignored. No other job builds without the optional features.
   cargo-test:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
@@ -70,7 +70,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install --no-self-update
-      - run: cargo test --locked --no-fail-fast
+      - run: cargo test --locked --no-default-features --no-fail-fast
 
   advisories:
     runs-on: ubuntu-24.04

@@ -2,7 +2,7 @@
 //! roll back. A checker then compares every message with the promises. See `docs/concepts/guarantees.md`.
 //!
 //! `OUTBOXD_CHAOS_SEED=N` repeats the faults of a run. `OUTBOXD_CHAOS_MINUTES=M` repeats rounds for that long, and
-//! enters the sum into `tests/ledger.csv`.
+//! prints their totals.
 
 mod checker;
 mod faults;

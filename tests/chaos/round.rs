@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use outboxd_test_support::ledger::{Entry, Sums};
+use outboxd_test_support::chaos_run::{ChaosRun, Sums};
 use outboxd_test_support::wait_for;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
@@ -186,30 +186,28 @@ impl Said {
 }
 
 impl Round {
-    /// Runs `run_round` once. If `OUTBOXD_CHAOS_MINUTES` is set, it repeats it with new seeds for that long, and
-    /// enters the sum into the ledger, also after a failure. Each rare event must be seen in some round: a run
-    /// that has missed one gets up to four more rounds.
+    /// Runs `run_round` once. If `OUTBOXD_CHAOS_MINUTES` is set, it repeats it with new seeds for that long.
+    /// Each rare event must be seen in some round: a run that has missed one gets up to four more rounds.
     pub fn repeat(suite: &'static str, run_round: impl Fn(Seed) -> Round) {
         let lease = (lease() != LEASE_DEFAULT).then(|| format!(" lease {}ms", lease().as_millis()));
-        let build = if outboxd_test_support::is_release() { " release build" } else { "" };
-        let mut entry = Entry::begin(&format!("{suite}{build}{}", lease.unwrap_or_default()));
+        let mut run = ChaosRun::begin(&format!("{suite}{}", lease.unwrap_or_default()));
         let first = Seed::of_run();
         let (mut seed, mut unseen, mut spare_rounds) = (first, None::<Vec<Rare>>, 4);
         loop {
             println!("OUTBOXD_CHAOS_SEED={}", seed.0);
-            entry.seeds = format!("{}..{}", first.0, seed.0);
+            run.seeds = format!("{}..{}", first.0, seed.0);
             let round = run_round(seed);
-            round.add_to(&mut entry.sums);
+            round.add_to(&mut run.sums);
             if let Some(failure) = round.failure {
                 panic!("{failure}");
             }
             let unseen = unseen.get_or_insert_with(|| round.unseen.clone());
             unseen.retain(|rare| round.unseen.contains(rare));
-            if unseen.is_empty() && !entry.goes_on() {
+            if unseen.is_empty() && !run.continues() {
                 return;
             }
             assert!(spare_rounds > 0, "no round saw {unseen:?}");
-            (seed, spare_rounds) = (seed.next(), spare_rounds - u32::from(!entry.goes_on()));
+            (seed, spare_rounds) = (seed.next(), spare_rounds - u32::from(!run.continues()));
         }
     }
 

@@ -22,7 +22,7 @@ pub const ORDERED_TOPIC: &str = "order";
 pub const LEASE_DEFAULT: Duration = Duration::from_secs(2);
 
 /// The lease of the relays: 2 s, or `OUTBOXD_CHAOS_LEASE_MS` for a machine that is busy with other things. The
-/// checker's allowance for relays that are paused, or have lost their database, grows with it, so the ledger names any
+/// checker's allowance for relays that are paused, or have lost their database, grows with it, so the totals name any
 /// other lease than the default.
 pub fn lease() -> Duration {
     static LEASE: LazyLock<Duration> = LazyLock::new(|| match std::env::var("OUTBOXD_CHAOS_LEASE_MS") {

@@ -69,7 +69,7 @@ fn a_byte_order_mark_is_no_part_of_a_payload() {
     std::fs::write(stage.path().join("marked.json"), "\u{feff}[1]").expect("written");
 
     let from_file = stage.outboxd(&["publish", "orders", "--file", "marked.json"]).ok();
-    let from_lines = stage.publish_lines("orders", &["\u{feff}[1]\r\n".into()]);
+    let from_lines = stage.publish_each(&["publish", "orders", "--lines"], &["\u{feff}[1]\r\n".into()]);
 
     let clean = stage.show(&stage.publish("orders", "[1]"));
     for id in [from_file.trim(), &from_lines[0]] {

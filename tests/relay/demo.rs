@@ -25,7 +25,7 @@ impl Place {
     }
 
     fn demo(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
+        let mut command = Command::new(outboxd_test_support::binary());
         command.args(["demo", "--plugins"]).arg(self.plugins.path()).args(args).current_dir(self.temporary.path());
         command.env("TMPDIR", self.temporary.path()).env("OUTBOXD_CACHE", cache()).stdin(Stdio::null());
         // Variables of the user's shell must not lead the demo's relay to another outbox.

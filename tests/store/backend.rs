@@ -12,7 +12,8 @@ use outboxd_store::{
     StoreOptions, TableName, migrate,
 };
 use outboxd_test_support::mysql::TestMySql;
-use outboxd_test_support::postgres::TestPostgres;
+use outboxd_test_support::postgres::{TestPostgres, block_on};
+use outboxd_test_support::template::Template;
 use sqlx::{AssertSqlSafe, Connection, MySqlConnection, PgConnection, SqliteConnection};
 use tempfile::TempDir;
 use tokio::sync::{Mutex, MutexGuard};
@@ -24,6 +25,8 @@ pub const TOPIC: &str = "order.created";
 
 /// The limit of lost leases for a claim that leaves no message out.
 pub const LAPSES_MAX: u32 = u32::MAX;
+
+static MIGRATED: Template = Template::new(|url| drop(block_on(migrated(url.into()))));
 
 /// Runs each test body on every store.
 macro_rules! on_every_store {
@@ -146,12 +149,11 @@ impl TestStore {
     pub async fn sqlite() -> Self {
         // The file lies in memory if the machine has such a folder: these tests need nothing that a disk keeps.
         let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a folder");
-        let url = format!("sqlite:{}", folder.path().join("outbox.db").display());
-        Self::migrated(StoreOptions { url, ..options() }, Backend::Sqlite(folder)).await
+        Self::connect(options(MIGRATED.sqlite(folder.path())), Backend::Sqlite(folder)).await
     }
 
     pub async fn postgres() -> Self {
-        Self::postgres_on(TestPostgres::shared()).await
+        Self::connect(options(MIGRATED.postgres()), Backend::Postgres).await
     }
 
     pub async fn postgres_on(server: &TestPostgres) -> Self {
@@ -160,9 +162,7 @@ impl TestStore {
 
     /// Makes an outbox in an existing, empty database.
     pub async fn postgres_at(url: String) -> Self {
-        decoy(&url).await;
-        let table = TableName::parse("shop.outbox").expect("a name");
-        Self::migrated(StoreOptions { url, table, ..options() }, Backend::Postgres).await
+        Self::connect(migrated(url).await, Backend::Postgres).await
     }
 
     pub async fn mysql() -> Self {
@@ -170,7 +170,7 @@ impl TestStore {
     }
 
     pub async fn mysql_on(server: &TestMySql) -> Self {
-        Self::migrated(StoreOptions { url: server.database(), ..options() }, Backend::MySql).await
+        Self::connect(migrated(server.database()).await, Backend::MySql).await
     }
 
     pub fn is_mysql(&self) -> bool {
@@ -182,8 +182,7 @@ impl TestStore {
         if self.is_mysql() { format!("x'{}'", id.0.simple()) } else { format!("'{id}'") }
     }
 
-    async fn migrated(options: StoreOptions, backend: Backend) -> Self {
-        migrate(&options).await.expect("migrate");
+    async fn connect(options: StoreOptions, backend: Backend) -> Self {
         let store = Store::connect(&options).await.expect("connect");
         TestStore { outbox: store.outbox, admin: store.admin, options, backend, raw: Mutex::new(None) }
     }
@@ -196,8 +195,7 @@ impl TestStore {
         if let Backend::Memory(_) = self.backend {
             return Self::memory_with(options).await;
         }
-        let store = Store::connect(&options).await.expect("connect");
-        TestStore { outbox: store.outbox, admin: store.admin, options, backend: self.backend, raw: Mutex::new(None) }
+        Self::connect(options, self.backend).await
     }
 
     /// Opens another relay on the same outbox.
@@ -221,10 +219,8 @@ impl TestStore {
 
     /// Opens another producer on the same database.
     pub async fn beside(store: &TestStore) -> Self {
-        let options = store.options.clone();
-        let same = Store::connect(&options).await.expect("connect");
         let backend = if store.is_mysql() { Backend::MySql } else { Backend::Postgres };
-        TestStore { outbox: same.outbox, admin: same.admin, options, backend, raw: Mutex::new(None) }
+        Self::connect(store.options.clone(), backend).await
     }
 
     /// Publishes messages in transactions that hold nothing else.
@@ -437,6 +433,16 @@ async fn commit<DB: OutboxDatabase>(
     published.into_iter().map(|published| MessageId(published.id)).collect()
 }
 
+/// Creates the outbox in an empty database.
+async fn migrated(url: String) -> StoreOptions {
+    if url.starts_with("postgres") {
+        decoy(&url).await;
+    }
+    let options = options(url);
+    migrate(&options).await.expect("migrate");
+    options
+}
+
 /// Makes a table of the same name in `public`, which breaks every statement that leaves its schema out.
 async fn decoy(url: &str) {
     let mut connection = PgConnection::connect(url).await.expect("connect");
@@ -448,9 +454,10 @@ async fn decoy(url: &str) {
 
 /// Tests share the server and the cores, which can make a statement on a large table several times slower. Those that are about
 /// the statement timeout set their own.
-fn options() -> StoreOptions {
+fn options(url: String) -> StoreOptions {
     let statement_timeout = Duration::from_secs(60);
-    StoreOptions { on_delivered: OnDelivered::Keep, statement_timeout, ..StoreOptions::default() }
+    let table = TableName::parse(if url.starts_with("postgres") { "shop.outbox" } else { "outbox" }).expect("a name");
+    StoreOptions { url, table, on_delivered: OnDelivered::Keep, statement_timeout, ..StoreOptions::default() }
 }
 
 pub fn lane(topic: &str, slots: u32) -> Lane {

@@ -2,7 +2,7 @@
 # The functions that tests/core, tests/all and tests/long share. They source this file in the repository's folder, and
 # end with `conclude`. It must work with bash 3, which macOS has.
 
-export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$HOME/.cache/outboxd/target}"
+. tests/support/toolchain.sh
 # Many tests wait for a timeout or a server, so more threads than cores are useful.
 export RUST_TEST_THREADS="${RUST_TEST_THREADS:-$(($(getconf _NPROCESSORS_ONLN) * 2))}"
 # These would override a test's configuration, and point it at a real outbox.
@@ -56,21 +56,20 @@ check() {
     printf '%-7s %4ds  %s\n' "$result" $((SECONDS - start)) "$name" >>"$report/steps"
 }
 
-# tested ARGUMENTS…: runs `cargo test` on the workspace or a --package, and prints the failures and the counts. A failed run keeps the whole output.
+# tested ARGUMENTS…: runs `cargo test` on the workspace, and prints the failures and the counts. A failed run keeps the whole output.
 # It includes the tests that are ignored only because they need something, unless the arguments choose among ignored tests.
 tested() {
-    local log status skips scope=--workspace
-    [ "$1" != --package ] || scope=
+    local log status skips
     [[ " $* " = *' -- '* ]] || set -- "$@" --
     if [[ ! " $* " =~ \ --(ignored|include-ignored|doc)\  ]]; then
         # With --bench, the harness runs no test, and lists each with its reason for being ignored. --list leaves that out.
-        skips="$(cargo test --locked $scope "$@" --bench 2>&1 </dev/null | awk -f tests/support/other-parts.awk)" || return
+        skips="$(on_workspace test "$@" --bench 2>&1 </dev/null | awk -f tests/support/other-parts.awk)" || return
         # shellcheck disable=SC2086 # One word for each option.
         set -- "$@" --include-ignored $skips
     fi
     log="$(mktemp "$report/cargo-test-XXXXXX")"
-    cargo test --locked $scope --no-fail-fast "$@" 2>&1 </dev/null | tee "$log" |
-        { grep -a --line-buffered -E '^ +Compiling outboxd|has been running for over' || true; } && status=0 || status=$?
+    on_workspace test --no-fail-fast "$@" 2>&1 </dev/null | tee "$log" |
+        { grep -a --line-buffered -E '^ +Compiling outboxd|has been running for over|chaos totals of' || true; } && status=0 || status=$?
     awk -v status=$status -v report="$report" -f tests/support/results.awk "$log"
 }
 

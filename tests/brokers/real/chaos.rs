@@ -1,11 +1,11 @@
 //! Two relays deliver from PostgreSQL while their broker is cut off and killed. `OUTBOXD_CHAOS_MINUTES` repeats the
-//! faults for that long, and adds the result to the ledger.
+//! faults for that long.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use outboxd::brokers::Protocol;
-use outboxd_test_support::ledger::Entry;
+use outboxd_test_support::chaos_run::ChaosRun;
 use outboxd_test_support::proxy::{Fashion, Proxy};
 use outboxd_test_support::wait_for;
 use serde_json::Value;
@@ -37,7 +37,7 @@ pub fn with_kills(protocol: Protocol) {
 }
 
 pub fn with_faults(name: &str, peer: &Peer, proxy: &Proxy, faults: &[Fault]) {
-    let mut entry = Entry::begin(&format!("broker {name}"));
+    let mut run = ChaosRun::begin(&format!("broker {name}"));
     let (stage, topic) = (Stage::postgres(), peer.destination());
     stage.broker(&peer.url_at(proxy.port()), "timeout = \"2s\"");
     stage.lease("4s");
@@ -46,10 +46,10 @@ pub fn with_faults(name: &str, peer: &Peer, proxy: &Proxy, faults: &[Fault]) {
     let mut published = BTreeMap::new();
 
     for (number, fault) in faults.iter().cycle().enumerate() {
-        if number >= faults.len() && !entry.goes_on() {
+        if number >= faults.len() && !run.continues() {
             break;
         }
-        entry.sums.kills += usize::from(matches!(fault, Fault::KilledRelay));
+        run.sums.kills += usize::from(matches!(fault, Fault::KilledRelay));
         let before = published.len();
         proxy.behave(Fashion::Delay(DELAY));
         let payloads = numbered(before..before + MESSAGES);
@@ -69,7 +69,7 @@ pub fn with_faults(name: &str, peer: &Peer, proxy: &Proxy, faults: &[Fault]) {
     }
     let distinct = stored.iter().map(|copy| &copy.id).collect::<BTreeSet<_>>().len();
     let (protocol, lost, repeated) = (peer.protocol, published.len() - distinct, stored.len() - distinct);
-    (entry.sums.messages, entry.sums.lost, entry.sums.duplicates) = (published.len(), lost, repeated);
+    (run.sums.messages, run.sums.lost, run.sums.duplicates) = (published.len(), lost, repeated);
     assert_eq!(lost, 0);
     assert!(was_hit, "no fault met a message under way");
     assert!(repeated == 0 || matches!(protocol, Protocol::Kafka | Protocol::Amqp));

@@ -1,12 +1,12 @@
 //! Relays are killed, frozen and stopped, and PostgreSQL crashes, while batches are in flight. One message makes every
-//! call that contains it throw. `OUTBOXD_CHAOS_MINUTES` makes the test longer, and adds its result to the ledger.
+//! call that contains it throw. `OUTBOXD_CHAOS_MINUTES` makes the test longer.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::thread::sleep;
 use std::time::Duration;
 
-use outboxd_test_support::ledger::Entry;
+use outboxd_test_support::chaos_run::ChaosRun;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::process::{SIGCONT, SIGSTOP};
 use outboxd_test_support::receiver::{Answer, Receiver};
@@ -22,7 +22,8 @@ const KILLS_MIN: usize = 4;
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn nothing_is_lost_and_the_bad_message_dies_alone() {
-    let (mut entry, server, receiver) = (Entry::begin("batches on postgres"), TestPostgres::start(), Receiver::start());
+    let (mut run, server, receiver) =
+        (ChaosRun::begin("batches on postgres"), TestPostgres::start(), Receiver::start());
     let stage = Stage::on(server.database());
     receiver.answer(|_| Answer::status(200).after(Duration::from_millis(100)));
     let config = fs::read_to_string(stage.config()).unwrap();
@@ -35,15 +36,15 @@ fn nothing_is_lost_and_the_bad_message_dies_alone() {
     let bad = publish(&stage, MESSAGES, &[(77, "throw")]);
     published.extend(bad.iter().filter(|id| **id != bad[77]).cloned());
 
-    while entry.sums.kills < KILLS_MIN || entry.goes_on() {
+    while run.sums.kills < KILLS_MIN || run.continues() {
         relays[0].wait_for_log("delivering from");
         let amid = receiver.count() + 2;
         published.extend(publish(&stage, MESSAGES, &[]));
         assert!(wait_for(PATIENCE, || receiver.count() >= amid), "the relays stand still");
         relays[0] = stage.relay();
         relays.reverse();
-        entry.sums.kills += 1;
-        match entry.sums.kills % 6 {
+        run.sums.kills += 1;
+        match run.sums.kills % 6 {
             1 => {
                 relays[0].signal(SIGSTOP);
                 sleep(Duration::from_millis(2500));
@@ -51,7 +52,7 @@ fn nothing_is_lost_and_the_bad_message_dies_alone() {
             }
             2 => {
                 relays[1].wait_for_log("delivering from");
-                entry.sums.database_crashes += 1;
+                run.sums.database_crashes += 1;
                 server.kill();
                 server.restart();
             }
@@ -65,8 +66,8 @@ fn nothing_is_lost_and_the_bad_message_dies_alone() {
     let arrived: Vec<String> =
         receiver.received().iter().flat_map(rows).map(|row| row["id"].as_str().unwrap().to_owned()).collect();
     let distinct = BTreeSet::from_iter(arrived.iter().cloned());
-    (entry.sums.messages, entry.sums.lost) = (published.len() + 1, published.difference(&distinct).count());
-    entry.sums.duplicates = arrived.len() - distinct.len();
+    (run.sums.messages, run.sums.lost) = (published.len() + 1, published.difference(&distinct).count());
+    run.sums.duplicates = arrived.len() - distinct.len();
     assert_eq!(distinct, published);
     assert!(dead["history"].to_string().contains("a bad row"), "{dead:#}");
     assert_eq!(listed(&stage, "dead").len(), 1);

@@ -1,12 +1,12 @@
 //! Relays are killed while endpoints are added, rotated, moved, disabled and deleted. `OUTBOXD_CHAOS_MINUTES` makes the
-//! run longer and adds it to the ledger, and `OUTBOXD_CHAOS_SEED` repeats its changes.
+//! run longer, and `OUTBOXD_CHAOS_SEED` repeats its changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use outboxd_store::EndpointChange;
-use outboxd_test_support::ledger::Entry;
+use outboxd_test_support::chaos_run::ChaosRun;
 use outboxd_test_support::receiver::{Answer, Received};
 use outboxd_test_support::wait_for;
 use serde_json::Value;
@@ -40,10 +40,10 @@ fn number_of(request: &Received) -> usize {
 #[test]
 fn changing_endpoints_and_killed_relays_lose_nothing_and_send_nothing_to_another_tenant() {
     let stage = Stage::any();
-    let mut entry = Entry::begin(&format!("endpoints on {}", stage.database.split(':').next().unwrap()));
+    let mut run = ChaosRun::begin(&format!("endpoints on {}", stage.database.split(':').next().unwrap()));
     let seed = std::env::var("OUTBOXD_CHAOS_SEED").map_or_else(|_| fastrand::u64(..), |seed| seed.parse().unwrap());
     eprintln!("OUTBOXD_CHAOS_SEED={seed}");
-    entry.seeds = seed.to_string();
+    run.seeds = seed.to_string();
     let mut dice = fastrand::Rng::with_seed(seed);
     let config = std::fs::read_to_string(stage.config()).unwrap();
     std::fs::write(stage.config(), config.replace("[relay]", "[relay]\nmax_lapses = 100")).unwrap();
@@ -54,7 +54,7 @@ fn changing_endpoints_and_killed_relays_lose_nothing_and_send_nothing_to_another
     TENANTS.iter().for_each(|tenant| add(&shop, &mut known, tenant));
     let mut relays = [shop.stage.relay(), shop.stage.relay()];
 
-    while entry.sums.kills < KILLS_MIN || entry.goes_on() {
+    while run.sums.kills < KILLS_MIN || run.continues() {
         relays[0].wait_for_log("delivering from");
         for tenant in TENANTS {
             let ids = shop.publish_many(tenant, ORDERS);
@@ -67,7 +67,7 @@ fn changing_endpoints_and_killed_relays_lose_nothing_and_send_nothing_to_another
         }
         relays[0] = shop.stage.relay();
         relays.reverse();
-        entry.sums.kills += 1;
+        run.sums.kills += 1;
     }
 
     // Every customer repairs its endpoint, and asks for what it missed.
@@ -103,7 +103,7 @@ fn changing_endpoints_and_killed_relays_lose_nothing_and_send_nothing_to_another
         received.iter().filter(|request| !is_signed_only_with(request, &known[number_of(request)].secrets)).count(),
         0
     );
-    (entry.sums.messages, entry.sums.duplicates) = (accepted.len(), received.len() - accepted.len());
+    (run.sums.messages, run.sums.duplicates) = (accepted.len(), received.len() - accepted.len());
 }
 
 /// Responds as the URL says, after a short time so that kills meet calls in flight.

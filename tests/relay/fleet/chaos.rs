@@ -1,5 +1,5 @@
 //! Two relays serve tenants on two PostgreSQL servers, a MariaDB server and an SQLite file. Tenants come and go, relays
-//! are killed, and servers crash and freeze. `OUTBOXD_CHAOS_MINUTES` makes the run longer, and enters it into the ledger.
+//! are killed, and servers crash and freeze. `OUTBOXD_CHAOS_MINUTES` makes the run longer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::thread::sleep;
 use std::time::Duration;
 
-use outboxd_test_support::ledger::Entry;
+use outboxd_test_support::chaos_run::ChaosRun;
 use outboxd_test_support::mysql::TestMySql;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::process::{SIGCONT, SIGSTOP};
@@ -32,7 +32,7 @@ fn outboxes_that_come_and_go_on_failing_servers_lose_nothing_and_keep_their_orde
     let seed = std::env::var("OUTBOXD_CHAOS_SEED").map_or_else(|_| fastrand::u64(..), |seed| seed.parse().unwrap());
     println!("OUTBOXD_CHAOS_SEED={seed}");
     let mut dice = fastrand::Rng::with_seed(seed);
-    let mut run = Entry::begin("several outboxes");
+    let mut run = ChaosRun::begin("several outboxes");
     run.seeds = seed.to_string();
     let (postgres, mysql) = ([TestPostgres::start(), TestPostgres::start()], TestMySql::start());
     let fleet = Fleet::new("");
@@ -48,7 +48,7 @@ fn outboxes_that_come_and_go_on_failing_servers_lose_nothing_and_keep_their_orde
     let mut relays = [fleet.relay().0, fleet.relay().0];
 
     let (mut published, mut round) = (BTreeMap::new(), 0);
-    while round < FAULTS || run.goes_on() {
+    while round < FAULTS || run.continues() {
         let (leaves, stays) = if round % 2 == 0 { (names[1], names[2]) } else { (names[2], names[1]) };
         fleet.add_tenant(stays);
         let amid = fleet.receiver.count() + dice.usize(..3 * MESSAGES);

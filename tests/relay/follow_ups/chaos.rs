@@ -1,11 +1,11 @@
 //! Relays are killed and frozen while orders go to two subscribers. One is ordered; the other works in two steps and
-//! publishes a follow-up. `OUTBOXD_CHAOS_MINUTES` makes the test longer, and adds its result to the ledger.
+//! publishes a follow-up. `OUTBOXD_CHAOS_MINUTES` makes the test longer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread::sleep;
 use std::time::Duration;
 
-use outboxd_test_support::ledger::{Entry, Sums};
+use outboxd_test_support::chaos_run::{ChaosRun, Sums};
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::process::{SIGCONT, SIGSTOP};
 use outboxd_test_support::receiver::{Answer, Received, Receiver};
@@ -43,14 +43,14 @@ fn a_postgres_that_crashes_keeps_each_copy_and_each_follow_up_once() {
 
 /// Kills relays amid their work. `worse` happens after every tenth kill, and gets the other relay.
 fn run_chaos(stage: &Stage, worse: impl Fn(&RelayProcess, &mut Sums)) {
-    let mut entry = Entry::begin(&format!("follow-ups on {}", stage.database.split(':').next().unwrap()));
+    let mut run = ChaosRun::begin(&format!("follow-ups on {}", stage.database.split(':').next().unwrap()));
     let receiver = Receiver::start();
     install(stage, &receiver);
     let mut dice = fastrand::Rng::with_seed(KILLS_MIN as u64);
     let mut relays = [stage.relay(), stage.relay()];
 
-    while entry.sums.kills < KILLS_MIN || entry.goes_on() {
-        let kill = entry.sums.kills;
+    while run.sums.kills < KILLS_MIN || run.continues() {
+        let kill = run.sums.kills;
         relays[0].wait_for_log("delivering from");
         stage.publish("verbs", r#"{"do": "loop"}"#);
         let order =
@@ -60,13 +60,13 @@ fn run_chaos(stage: &Stage, worse: impl Fn(&RelayProcess, &mut Sums)) {
         assert!(wait_for(PATIENCE, || receiver.count() >= amid), "the relays stand still");
         relays[0] = stage.relay();
         relays.reverse();
-        entry.sums.kills += 1;
+        run.sums.kills += 1;
         if kill % 10 == 3 {
-            worse(&relays[0], &mut entry.sums);
+            worse(&relays[0], &mut run.sums);
         }
     }
 
-    let kills = entry.sums.kills;
+    let kills = run.sums.kills;
     let orders = kills * ORDERS;
     let mut ends = ["orders", "lake/orders", "verbs/orders", "next"]
         .map(|topic| (topic.to_owned(), json!([orders, 0, 0])))
@@ -76,7 +76,7 @@ fn run_chaos(stage: &Stage, worse: impl Fn(&RelayProcess, &mut Sums)) {
     wait_for(PATIENCE * 2, || counts(stage) == ends);
     assert_eq!(counts(stage), ends);
     assert_each_came_under_one_id(&receiver.received(), orders);
-    (entry.sums.messages, entry.sums.duplicates) = (4 * orders, receiver.count() - 4 * orders);
+    (run.sums.messages, run.sums.duplicates) = (4 * orders, receiver.count() - 4 * orders);
 }
 
 fn install(stage: &Stage, receiver: &Receiver) {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 pub mod browser;
+pub mod chaos_run;
 pub mod clock;
 pub mod daemon;
 pub mod disk;
@@ -13,7 +14,6 @@ pub mod guests;
 pub mod http;
 pub mod incidents;
 pub mod isolation;
-pub mod ledger;
 pub mod mysql;
 pub mod nginx;
 pub mod pgbouncer;
@@ -25,6 +25,7 @@ pub mod receiver;
 pub mod redis;
 pub mod sql;
 pub mod stage;
+pub mod template;
 pub mod tools;
 
 /// The repository's root. Cargo names it at run time, so clones that share a target folder also share compiled tests.
@@ -34,18 +35,12 @@ pub fn repository() -> PathBuf {
     root.expect("a package of the repository").to_path_buf()
 }
 
-/// Tells whether `OUTBOXD_CHAOS_RELEASE` asks for the release build.
-pub fn is_release() -> bool {
-    std::env::var_os("OUTBOXD_CHAOS_RELEASE").is_some()
-}
-
-/// The `outboxd` binary that Cargo has built with the running test, unless [`is_release`].
+/// The `outboxd` binary at the absolute path in `OUTBOXD_TEST_BINARY`, or the one that Cargo has built with the running test.
 pub fn binary() -> PathBuf {
-    let test = std::env::current_exe().expect("the path of this test");
-    let profile = test.ancestors().nth(2).expect("tests are in PROFILE/deps");
-    let binary = if is_release() { profile.with_file_name("release") } else { profile.into() }.join("outboxd");
-    assert!(!is_release() || binary.exists(), "{binary:?} is missing: run `cargo build --release`");
-    binary
+    std::env::var_os("OUTBOXD_TEST_BINARY").map(PathBuf::from).unwrap_or_else(|| {
+        let test = std::env::current_exe().expect("the path of this test");
+        test.ancestors().nth(2).expect("tests are in PROFILE/deps").join("outboxd")
+    })
 }
 
 /// Polls `condition` until it holds, and returns whether it did within `at_most`.

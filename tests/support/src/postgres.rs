@@ -127,8 +127,17 @@ impl TestPostgres {
 
     /// Makes a new database and answers its URL.
     pub fn database(&self) -> String {
+        self.database_from("template1")
+    }
+
+    /// Copies the database at `url`, to which nobody may be connected, and returns the copy's URL.
+    pub fn copy(&self, url: &str) -> String {
+        self.database_from(crate::sql::database_name(url))
+    }
+
+    fn database_from(&self, template: &str) -> String {
         let name = format!("test{}", self.databases.fetch_add(1, Ordering::Relaxed));
-        self.execute(&format!("create database {name} strategy file_copy"));
+        self.execute(&format!("create database {name} template {template} strategy file_copy"));
         self.url_of(&name)
     }
 
@@ -376,8 +385,13 @@ pub(crate) fn run(command: &mut Command) {
 }
 
 /// Blocks on a thread of its own, so that it works within a test's runtime too.
-pub(crate) fn block_on<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
+pub fn block_on<T: Send>(work: impl Future<Output = T> + Send) -> T {
+    block_on_with(|| work)
+}
+
+/// Like [`block_on`], for a future that is not `Send`.
+pub(crate) fn block_on_with<F: Future<Output: Send>>(start: impl FnOnce() -> F + Send) -> F::Output {
     let work =
-        move || tokio::runtime::Builder::new_current_thread().enable_all().build().expect("runtime").block_on(work);
-    thread::spawn(work).join().expect("the thread ends well")
+        || tokio::runtime::Builder::new_current_thread().enable_all().build().expect("runtime").block_on(start());
+    thread::scope(|scope| scope.spawn(work).join()).expect("the thread ends well")
 }

@@ -6,10 +6,12 @@ use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use crate::mysql::TestMySql;
-use crate::postgres::TestPostgres;
+use crate::postgres::block_on_with;
 use crate::process::{SIGTERM, Starter, send_signal, user_id};
 use crate::sql::Session;
+use crate::template::Template;
 use crate::{guests, wait_for};
+use outboxd_client::{NewMessage, standalone};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -22,9 +24,13 @@ pub const CONCURRENCY: usize = 16;
 /// Ends relays with the tests, also if these are killed.
 static RELAYS: LazyLock<Starter> = LazyLock::new(Starter::new);
 
+static MIGRATED: Template = Template::new(|url| drop(Stage::on(url.into())));
+
 pub struct Stage {
     dir: TempDir,
     pub database: String,
+    /// The URL of a database that the stage has made. Others may need a relay's settings, such as a list of hosts or a token.
+    own_database: Option<String>,
 }
 
 impl Stage {
@@ -40,29 +46,32 @@ impl Stage {
 
     pub fn sqlite() -> Stage {
         let dir = TempDir::new().expect("a temporary folder");
-        let database = format!("sqlite:{}", dir.path().join("outbox.db").display());
+        let database = MIGRATED.sqlite(dir.path());
         Stage::new(dir, database)
     }
 
     pub fn postgres() -> Stage {
-        let database = TestPostgres::shared().database();
-        Stage::new(TempDir::new().expect("a temporary folder"), database)
+        Stage::new(TempDir::new().expect("a temporary folder"), MIGRATED.postgres())
     }
 
     pub fn mysql() -> Stage {
-        Stage::on(TestMySql::shared().database())
+        Stage::new(TempDir::new().expect("a temporary folder"), TestMySql::shared().database()).migrated()
     }
 
-    /// Uses a database that the test has made.
+    /// Migrates and uses a database that the test has made.
     pub fn on(database: String) -> Stage {
-        Stage::new(TempDir::new().expect("a temporary folder"), database)
+        Stage { own_database: None, ..Stage::new(TempDir::new().expect("a temporary folder"), database).migrated() }
+    }
+
+    fn migrated(self) -> Stage {
+        self.outboxd(&["migrate"]).ok();
+        self
     }
 
     fn new(dir: TempDir, database: String) -> Stage {
-        let stage = Stage { dir, database };
+        let stage = Stage { dir, own_database: Some(database.clone()), database };
         std::fs::create_dir(stage.plugins()).expect("a plugins folder");
         stage.configure("");
-        stage.outboxd(&["migrate"]).ok();
         stage
     }
 
@@ -159,16 +168,29 @@ impl Stage {
 
     /// Publishes one message and answers its id.
     pub fn publish(&self, topic: &str, payload: &str) -> String {
-        self.outboxd(&["publish", topic, "--payload", payload]).ok().trim().to_owned()
+        self.insert([NewMessage::from_json(topic, payload)]).map_or_else(
+            || self.outboxd(&["publish", topic, "--payload", payload]).ok().trim().to_owned(),
+            |mut ids| ids.remove(0),
+        )
     }
 
     /// Publishes one message for each payload, all in one transaction, and answers their ids.
     pub fn publish_lines(&self, topic: &str, payloads: &[String]) -> Vec<String> {
-        self.publish_each(&["publish", topic, "--lines"], payloads)
+        self.insert(payloads.iter().map(|payload| NewMessage::from_json(topic, payload)))
+            .unwrap_or_else(|| self.publish_each(&["publish", topic, "--lines"], payloads))
     }
 
     pub fn publish_lines_of_key(&self, topic: &str, key: &str, payloads: &[String]) -> Vec<String> {
-        self.publish_each(&["publish", topic, "--key", key, "--lines"], payloads)
+        self.insert(payloads.iter().map(|payload| NewMessage::from_json(topic, payload).key(key)))
+            .unwrap_or_else(|| self.publish_each(&["publish", topic, "--key", key, "--lines"], payloads))
+    }
+
+    /// Publishes as `outboxd publish` does, without the cost of a process. Returns `None` unless the database is the stage's own.
+    fn insert(&self, messages: impl IntoIterator<Item = NewMessage>) -> Option<Vec<String>> {
+        let url = self.own_database.as_ref().filter(|own| **own == self.database)?;
+        let messages = Vec::from_iter(messages);
+        let published = block_on_with(|| standalone::publish(url, "outbox", u64::MAX, messages));
+        Some(published.expect("the messages are published").iter().map(|message| message.id.to_string()).collect())
     }
 
     pub fn publish_each(&self, args: &[&str], payloads: &[String]) -> Vec<String> {

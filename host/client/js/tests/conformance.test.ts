@@ -7,7 +7,7 @@ import { type Cancelled, cancel, cancelId, type PgClient, type Published, publis
 import { administer, deadlock, firstColumn, insertOrders, messagesOf } from './databases.js';
 import { type Step, SUITE } from './scenarios.js';
 import { drive, type Stage, type Steps, type Transaction } from './stage.js';
-import { DRIVERS } from './stages.js';
+import { TESTED_DRIVERS } from './stages.js';
 
 type StepOf<Name> = Extract<Step, { do: Name }>;
 
@@ -134,7 +134,7 @@ class Run {
   }
 }
 
-for (const [name, driver] of Object.entries(DRIVERS)) {
+for (const [name, driver] of TESTED_DRIVERS) {
   describe(name, () => {
     let stage: Stage;
     before(async () => {

@@ -6,14 +6,14 @@ import { inspect } from 'node:util';
 import { endpoints, type PgClient } from 'outboxd-client';
 import { assertPublished } from 'outboxd-client/testing';
 import { drive, type Steps, type Transaction } from './stage.js';
-import { DRIVERS } from './stages.js';
+import { TESTED_DRIVERS } from './stages.js';
 
 const table = 'cancellable';
 const url = 'https://acme.example/hooks?a=$1&b=:c';
 const secret = `whsec_${'c2VjcmV0'.repeat(4)}`;
 const HOUR_MS = 3_600_000;
 
-for (const [name, driver] of Object.entries(DRIVERS)) {
+for (const [name, driver] of TESTED_DRIVERS) {
   test(`endpoints change with the caller's transaction: ${name}`, async (context) => {
     const stage = await driver.open();
     context.after(() => stage.close());

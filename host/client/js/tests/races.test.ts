@@ -9,7 +9,7 @@ import { fromQuery, Invalid, type NewMessage, publish, publishMany } from 'outbo
 import { administer, deadlock, insertOrders, MYSQL_LOGIN, messagesOf, SQLITE_FILE } from './databases.js';
 import { PrismaClient } from './generated/mysql/index.js';
 import type { Transaction } from './stage.js';
-import { DRIVERS, onEveryDriver } from './stages.js';
+import { DRIVERS, onEveryDriver, TESTED_DRIVERS } from './stages.js';
 
 const FAILURE = new Error('another task fails');
 
@@ -72,7 +72,7 @@ onEveryDriver(
   ['concurrency'],
 );
 
-for (const [name, driver] of Object.entries(DRIVERS).filter(([, each]) => each.database === 'mysql')) {
+for (const [name, driver] of TESTED_DRIVERS.filter(([, each]) => each.database === 'mysql')) {
   test(`the failing statements of another task lose no message: ${name}`, async (context) => {
     const stage = await driver.open();
     context.after(() => stage.close());
@@ -129,7 +129,7 @@ for (const name of ['pg, a client', 'mysql2, a connection of a pool']) {
   });
 }
 
-for (const [name, driver] of Object.entries(DRIVERS).filter(([, each]) => each.database === 'postgres')) {
+for (const [name, driver] of TESTED_DRIVERS.filter(([, each]) => each.database === 'postgres')) {
   test(`a publish that is not awaited commits with the statement after it: ${name}`, async (context) => {
     const stage = await driver.open();
     context.after(() => stage.close());

@@ -5,12 +5,12 @@ import { test } from 'node:test';
 import { type Cancelled, cancel, cancelId, type PgClient, type Published, replace } from 'outboxd-client';
 import { assertPublished } from 'outboxd-client/testing';
 import { drive, type Steps, type Transaction } from './stage.js';
-import { DRIVERS } from './stages.js';
+import { TESTED_DRIVERS } from './stages.js';
 
 const table = 'cancellable';
 const HOUR_MS = 3_600_000;
 
-for (const [name, driver] of Object.entries(DRIVERS)) {
+for (const [name, driver] of TESTED_DRIVERS) {
   test(`options reach the outbox, and concurrent calls get their own results: ${name}`, async (context) => {
     const stage = await driver.open();
     context.after(() => stage.close());

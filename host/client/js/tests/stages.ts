@@ -80,6 +80,26 @@ if (sqlite && 'isTransaction' in sqlite.DatabaseSync.prototype) {
   DRIVERS['node:sqlite'] = driver('sqlite', open, SYNCHRONOUS);
 }
 
+/** Each library once, and each database several times. */
+const SAMPLE = [
+  'pg, a client',
+  'postgres.js',
+  'mysql2, a connection of a pool',
+  'better-sqlite3',
+  'node:sqlite',
+  'Prisma on PostgreSQL',
+  'Knex on mysql2',
+  'Kysely on better-sqlite3',
+  'Drizzle on pg',
+  'TypeORM on mysql2',
+  'Sequelize on pg',
+];
+
+/** The drivers on which a test is repeated, with their names. */
+export const TESTED_DRIVERS = Object.entries(DRIVERS).filter(
+  ([name]) => !process.env['OUTBOXD_TEST_SAMPLE_DRIVERS'] || SAMPLE.includes(name),
+);
+
 function onPg(client: pg.ClientBase): Transaction['sql'] {
   return (sql) => client.query(sql).then((result) => result.rows);
 }
@@ -98,7 +118,7 @@ export function onEveryDriver(
   run: (stage: Stage, topic: string) => Promise<void>,
   needs: (Feature | OwnFeature)[] = [],
 ): void {
-  for (const [driverName, driver] of Object.entries(DRIVERS)) {
+  for (const [driverName, driver] of TESTED_DRIVERS) {
     if (needs.some((feature) => driver.lacks[feature])) continue;
     test(`${name}: ${driverName}`, async (context) => {
       const stage = await driver.open();

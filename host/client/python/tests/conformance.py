@@ -16,7 +16,7 @@ from uuid import UUID, uuid4
 import psycopg
 import pymysql
 import pytest
-from stages import DRIVERS, MYSQL_LOGIN, POSTGRES_URL, SQLITE_FILE, ConformanceOrder, Driver, Stage
+from stages import MYSQL_LOGIN, POSTGRES_URL, SQLITE_FILE, TESTED_DRIVERS, ConformanceOrder, Driver, Stage
 
 from outboxd_client import Invalid
 
@@ -35,7 +35,7 @@ def left_out() -> dict[tuple[str, str], list[str]]:
     """The drivers that a scenario does not run on, by scenario and reason."""
     drivers: dict[tuple[str, str], list[str]] = defaultdict(list)
     for scenario in SUITE["scenarios"]:
-        for name, driver in DRIVERS.items():
+        for name, driver in TESTED_DRIVERS.items():
             if reason := reason_against(scenario, driver):
                 drivers[scenario["name"], reason].append(name)
     return drivers

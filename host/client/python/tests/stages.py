@@ -340,3 +340,25 @@ def on_django(alias: str, database: str, lacks: dict[str, str]) -> None:
 on_django("default", "postgres", AUTOCOMMIT_OFF)
 on_django("mysql", "mysql", AUTOCOMMIT_OFF)
 on_django("lite", "sqlite", {})
+
+# Each library once, and each database several times.
+SAMPLE = [
+    "psycopg_autocommit",
+    "psycopg_async",
+    "psycopg2_",
+    "asyncpg_",
+    "sqlite3_",
+    "aiosqlite_",
+    "mysql_pymysql",
+    "mysql_mysqlclient_no_autocommit",
+    "mysql_connector",
+    "mysql_aiomysql",
+    "mysql_asyncmy",
+    "sqlalchemy_session_psycopg",
+    "sqlalchemy_connection_sqlite",
+    "sqlalchemy_async_session_mysql_aiomysql",
+    "sqlmodel_async_session",
+    "django_postgres",
+]
+# The drivers on which a test is repeated.
+TESTED_DRIVERS = {name: DRIVERS[name] for name in SAMPLE} if os.environ.get("OUTBOXD_TEST_SAMPLE_DRIVERS") else DRIVERS

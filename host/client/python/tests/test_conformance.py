@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from conformance import SUITE, Json, Run, administrator, column, reason_against
-from stages import DRIVERS, Stage
+from stages import DRIVERS, TESTED_DRIVERS, Stage
 
 
 class Stages:
@@ -40,7 +40,7 @@ def stages() -> Iterator[Stages]:
     ("driver", "scenario"),
     [
         pytest.param(name, scenario, id=f"{name}: {scenario['name']}")
-        for name, driver in DRIVERS.items()
+        for name, driver in TESTED_DRIVERS.items()
         for scenario in SUITE["scenarios"]
         if reason_against(scenario, driver) is None
     ],

@@ -8,7 +8,7 @@ from itertools import count
 from uuid import uuid4
 
 import pytest
-from stages import DRIVERS, MYSQL_URL, Stage, outboxd
+from stages import DRIVERS, MYSQL_URL, TESTED_DRIVERS, Stage, outboxd
 
 from outboxd_client import Insertion, Invalid, NewMessage
 
@@ -27,7 +27,7 @@ def on_every_driver(test: Callable[[Stage], Awaitable[None]]) -> Callable[[str],
 
     run.__name__ = test.__name__
     # An ORM sends the same statements for a connection as for a session, and autocommit changes no content.
-    drivers = [name for name in DRIVERS if "_connection_" not in name and "no_autocommit" not in name]
+    drivers = [name for name in TESTED_DRIVERS if "_connection_" not in name and "no_autocommit" not in name]
     return pytest.mark.parametrize("driver", drivers)(run)
 
 

@@ -8,7 +8,7 @@ from uuid import uuid4
 
 import pytest
 from scratch import Database, blocks
-from stages import DRIVERS, Stage, done
+from stages import DRIVERS, TESTED_DRIVERS, Stage, done
 
 from outboxd_client import EndpointNotFound, Invalid, InvalidEndpoint, aio, endpoints
 from outboxd_client.testing import assert_published, create_outbox
@@ -66,7 +66,7 @@ async def manage(stage: Stage) -> None:
     assert await alone("get", added.id) is None
 
 
-@pytest.mark.parametrize("driver", DRIVERS)
+@pytest.mark.parametrize("driver", TESTED_DRIVERS)
 def test_endpoints_change_with_the_callers_transaction(driver: str) -> None:
     async def run() -> None:
         async with DRIVERS[driver].open() as stage:

@@ -22,7 +22,7 @@ import pytest
 import sqlalchemy
 from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import Session, sessionmaker
-from stages import DRIVERS, MYSQL_LOGIN, MYSQL_QUERY, POSTGRES_URL, SQLALCHEMY_QUERY, SQLITE_FILE
+from stages import DRIVERS, MYSQL_LOGIN, MYSQL_QUERY, POSTGRES_URL, SQLALCHEMY_QUERY, SQLITE_FILE, TESTED_DRIVERS
 
 from outboxd_client import Invalid, aio, publish
 
@@ -30,7 +30,7 @@ ENGINE = sqlalchemy.create_engine(f"postgresql+psycopg://{SQLALCHEMY_QUERY}")
 ASYNC_ENGINE = create_async_engine(f"postgresql+asyncpg://{SQLALCHEMY_QUERY}")
 
 
-@pytest.mark.parametrize("driver", DRIVERS)
+@pytest.mark.parametrize("driver", TESTED_DRIVERS)
 def test_the_function_for_the_other_kind_of_connection_is_refused(driver: str) -> None:
     async def on_stage() -> None:
         async with DRIVERS[driver].open() as stage, stage.begin():

@@ -20,7 +20,7 @@ import sqlalchemy.exc
 import sqlparse
 from scratch import OUTBOXD, REPOSITORY, Database, blocks, empty_database, mariadb
 from sqlalchemy.ext.asyncio import create_async_engine
-from stages import DRIVERS, Stage, done
+from stages import DRIVERS, TESTED_DRIVERS, Stage, done
 
 from outboxd_client import Invalid, PublishError, outbox_tables, publish, testing
 from outboxd_client.testing import Message, aio, assert_not_published, assert_published, create_outbox, published
@@ -40,7 +40,7 @@ def test_the_packaged_schema_is_that_of_the_migrations() -> None:
     subprocess.run([REPOSITORY / "host/client/generate-schema", OUTBOXD, "--check"], check=True, timeout=120)
 
 
-@pytest.mark.parametrize("driver", DRIVERS)
+@pytest.mark.parametrize("driver", TESTED_DRIVERS)
 def test_the_helpers_work_inside_and_outside_a_transaction(driver: str) -> None:
     table = new_table(driver)
 
@@ -74,7 +74,7 @@ def test_the_helpers_work_inside_and_outside_a_transaction(driver: str) -> None:
     asyncio.run(on_stage())
 
 
-@pytest.mark.parametrize("driver", DRIVERS)
+@pytest.mark.parametrize("driver", TESTED_DRIVERS)
 def test_a_missing_table_is_the_drivers_error_with_advice(driver: str) -> None:
     async def on_stage() -> None:
         async with DRIVERS[driver].open() as stage:

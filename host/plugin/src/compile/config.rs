@@ -2,7 +2,7 @@
 
 use std::num::NonZeroUsize;
 
-use wasmtime::{Config, OptLevel, Strategy, WasmBacktraceDetails};
+use wasmtime::{Config, OptLevel, Strategy, WasmBacktraceDetails, WasmFeatures};
 
 /// Returns the engine settings. Every WebAssembly proposal that plugins don't need is disabled.
 pub(crate) fn strict_config() -> Config {
@@ -11,13 +11,12 @@ pub(crate) fn strict_config() -> Config {
     // on: a size-optimised JavaScript engine needs them.
     config
         .wasm_component_model(true)
-        .wasm_component_model_async(false)
+        .wasm_features(WasmFeatures::CM_ASYNC, false)
         .concurrency_support(false)
         .wasm_gc(false)
-        .wasm_function_references(false)
-        .wasm_exceptions(false)
+        .wasm_features(WasmFeatures::FUNCTION_REFERENCES | WasmFeatures::EXCEPTIONS, false)
         .gc_support(false)
-        .wasm_threads(false)
+        .wasm_features(WasmFeatures::THREADS, false)
         .shared_memory(false)
         .wasm_memory64(false)
         .wasm_relaxed_simd(false)
@@ -40,8 +39,8 @@ pub(crate) fn strict_config() -> Config {
 
 #[cfg(test)]
 mod tests {
-    use wasmtime::Engine;
     use wasmtime::component::Component;
+    use wasmtime::{Engine, Instance, Module, Store, Trap};
 
     use super::*;
 
@@ -71,6 +70,20 @@ mod tests {
         ];
         wanted.sort_unstable();
         assert_eq!(on, wanted);
+    }
+
+    /// This build of wasmtime has no `gc` feature, which the check of a call's type must not rely on.
+    #[test]
+    fn an_indirect_call_of_the_wrong_type_traps() {
+        let engine = Engine::new(&strict_config()).unwrap();
+        let text = "(module (table funcref (elem $f)) (func $f (param i32)) (func $main (call_indirect (i32.const 0))) (start $main))";
+        let module = Module::from_binary(&engine, &wat::parse_str(text).unwrap()).unwrap();
+        let mut store = Store::new(&engine, ());
+        store.set_epoch_deadline(1);
+
+        let error = Instance::new(&mut store, &module, &[]).unwrap_err();
+
+        assert_eq!(error.downcast_ref(), Some(&Trap::BadSignature));
     }
 
     #[test]

@@ -1,0 +1,51 @@
+//! Empty outboxes that are copies of one that was migrated once, since copying is much cheaper than migrating.
+
+use std::fs;
+use std::path::Path;
+use std::sync::OnceLock;
+
+use tempfile::TempDir;
+
+use crate::postgres::TestPostgres;
+
+const SQLITE_FILE: &str = "outbox.db";
+
+pub struct Template {
+    /// Migrates the empty database at a URL, and closes its connections.
+    migrate: fn(&str),
+    sqlite_file: OnceLock<Vec<u8>>,
+    postgres_url: OnceLock<String>,
+}
+
+impl Template {
+    pub const fn new(migrate: fn(&str)) -> Template {
+        Template { migrate, sqlite_file: OnceLock::new(), postgres_url: OnceLock::new() }
+    }
+
+    /// Writes a database into `folder`, and returns its URL.
+    pub fn sqlite(&self, folder: &Path) -> String {
+        let content = self.sqlite_file.get_or_init(|| {
+            let original = TempDir::new().expect("a temporary folder");
+            (self.migrate)(&sqlite_url(original.path()));
+            assert!(!original.path().join(format!("{SQLITE_FILE}-wal")).exists(), "the copies would lack the WAL");
+            fs::read(original.path().join(SQLITE_FILE)).expect("the migrated database")
+        });
+        fs::write(folder.join(SQLITE_FILE), content).expect("the database is copied");
+        sqlite_url(folder)
+    }
+
+    /// Creates a database on the shared server, and returns its URL.
+    pub fn postgres(&self) -> String {
+        let server = TestPostgres::shared();
+        let original = self.postgres_url.get_or_init(|| {
+            let url = server.database();
+            (self.migrate)(&url);
+            url
+        });
+        server.copy(original)
+    }
+}
+
+fn sqlite_url(folder: &Path) -> String {
+    format!("sqlite:{}", folder.join(SQLITE_FILE).display())
+}

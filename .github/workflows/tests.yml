@@ -55,9 +55,14 @@ jobs:
       # The next run compiles our own crates again anyway, and they would fill most of the cache.
       - run: cargo clean --workspace --target-dir ~/.cache/outboxd/target
 
-  # Fails if a test that needs a server or root isn't marked as ignored. No other job builds without the optional features.
+  # Fails if a test that needs a server or root isn't marked as ignored. These are the builds that users make: with rustc and our
+  # own OpenSSL, with and without the optional features.
   cargo-test:
     if: github.event_name != 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        features: ['', --no-default-features]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
@@ -70,7 +75,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install --no-self-update
-      - run: cargo test --locked --no-default-features --no-fail-fast
+      - run: cargo test --locked --no-fail-fast ${{ matrix.features }}
 
   advisories:
     runs-on: ubuntu-24.04

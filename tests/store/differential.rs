@@ -29,7 +29,7 @@ const ORDERS: [Order; TOPICS.len()] = [
 const OPERATIONS_MAX: usize = 30;
 
 /// The number of random sequences, unless `OUTBOXD_DIFFERENTIAL_SEQUENCES` sets it.
-const SEQUENCES: u32 = 40;
+const SEQUENCES: u32 = 12;
 
 /// One store, with the numbers of its messages and leases.
 struct Run {

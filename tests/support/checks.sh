@@ -73,6 +73,11 @@ tested() {
     awk -v status=$status -v report="$report" -f tests/support/results.awk "$log"
 }
 
+# repeats SUITE: prints the filters of the suite's tests that only tests/long runs.
+repeats() {
+    sed -n "s/^$1 //p" tests/support/repeats.txt
+}
+
 # with_tools 'NAME…' COMMAND…: runs the command, or skips it if tests/scripts/install-tools can't install these tools.
 with_tools() {
     # shellcheck disable=SC2086 # One word for each tool.

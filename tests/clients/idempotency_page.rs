@@ -115,11 +115,8 @@ fn javascript() {
 
 #[test]
 fn go() {
-    let (go, path) = (tool("go"), tool("go-pq"));
     works_once("Go", "receiver.go", |program| {
-        let mut command = Command::new(go.join("bin/go"));
-        // Debian installs Go modules in a GOPATH.
-        command.env("GO111MODULE", "off").env("GOPATH", path).env("GOTOOLCHAIN", "local").env("GOFLAGS", "");
+        let mut command = crate::go::command("go-pq");
         // A first build compiles Go's library, which may take longer than a receiver may take to listen.
         let built = program.with_extension("");
         assert!(command.args(["build", "-o"]).arg(&built).arg(program).status().expect("go starts").success());

@@ -2,6 +2,7 @@
 
 mod endpoints_tutorial;
 mod frameworks;
+mod go;
 mod idempotency_page;
 mod publish_page;
 mod signatures;

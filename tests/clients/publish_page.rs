@@ -154,10 +154,7 @@ fn go_on_mysql() {
 }
 
 fn go(shop: &Shop, driver: &str, file: &str, heading: &str) {
-    let (go, path) = (tool("go"), tool(driver));
-    let mut command = Command::new(go.join("bin/go"));
-    // Debian installs Go modules in a GOPATH.
-    command.env("GO111MODULE", "off").env("GOPATH", path).env("GOTOOLCHAIN", "local").env("GOFLAGS", "");
+    let mut command = crate::go::command(driver);
     shop.run(command.arg("run").arg(shop.write(file, heading)));
     shop.assert_one_order_published();
 }

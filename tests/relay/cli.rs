@@ -45,7 +45,7 @@ fn a_second_publish_with_the_same_dedup_key_answers_the_first_id() {
 }
 
 fn lines_are_published_in_one_transaction(stage: Stage) {
-    let good = stage.publish_lines("orders", &["{}".into(), "1".into(), "\"a\"".into()]);
+    let good = stage.publish_each(&["publish", "orders", "--lines"], &["{}".into(), "1".into(), "\"a\"".into()]);
 
     assert_eq!(good.len(), 3);
     let file = stage.path().join("lines");

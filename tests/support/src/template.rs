@@ -4,9 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::sync::OnceLock;
 
+use sqlx::{Connection as _, SqliteConnection};
 use tempfile::TempDir;
 
-use crate::postgres::TestPostgres;
+use crate::postgres::{TestPostgres, block_on_with};
 
 const SQLITE_FILE: &str = "outbox.db";
 
@@ -26,8 +27,9 @@ impl Template {
     pub fn sqlite(&self, folder: &Path) -> String {
         let content = self.sqlite_file.get_or_init(|| {
             let original = TempDir::new().expect("a temporary folder");
-            (self.migrate)(&sqlite_url(original.path()));
-            assert!(!original.path().join(format!("{SQLITE_FILE}-wal")).exists(), "the copies would lack the WAL");
+            let url = sqlite_url(original.path());
+            (self.migrate)(&url);
+            empty_wal(&url);
             fs::read(original.path().join(SQLITE_FILE)).expect("the migrated database")
         });
         fs::write(folder.join(SQLITE_FILE), content).expect("the database is copied");
@@ -44,6 +46,18 @@ impl Template {
         });
         server.copy(original)
     }
+}
+
+/// Moves the WAL into the database's file. Connections that close at the same moment each leave that to the other.
+fn empty_wal(url: &str) {
+    let is_busy: bool = block_on_with(|| async {
+        let mut connection = SqliteConnection::connect(url).await.expect("the database opens");
+        let checkpoint = sqlx::query_scalar("pragma wal_checkpoint(truncate)");
+        let is_busy = checkpoint.fetch_one(&mut connection).await.expect("the checkpoint runs");
+        connection.close().await.expect("the database closes");
+        is_busy
+    });
+    assert!(!is_busy, "the copies would lack the WAL");
 }
 
 fn sqlite_url(folder: &Path) -> String {

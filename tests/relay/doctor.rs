@@ -407,7 +407,7 @@ fn a_pooler_that_was_not_configured_is_found() {
 
     assert_says(
         &finding_with(&stage, "pooler", &pooled),
-        "fail",
+        "warn",
         "pooler in transaction mode",
         "pooler = \"transaction\"",
     );

@@ -21,7 +21,7 @@ async fn finding(options: &StoreOptions, check: &str) -> Finding {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL and PgBouncer"]
-async fn a_pooler_in_session_mode_is_as_good_as_none() {
+async fn a_pooler_in_session_mode_needs_no_configuration() {
     let store = TestStore::postgres().await;
     let pooler = tokio::task::spawn_blocking(TestPgBouncer::of_sessions).await.unwrap();
     let options = StoreOptions { url: pooler.url_of(&store.options.url), ..store.options.clone() };
@@ -34,27 +34,11 @@ async fn a_pooler_in_session_mode_is_as_good_as_none() {
 
     assert_eq!(settled, [LeaseStatus::Held]);
     assert_eq!(finding(&options, "pooler").await.verdict, Verdict::Ok);
-    // The session's timeouts hold.
+    // The timeouts hold.
     store.execute("begin; lock table outbox in access exclusive mode").await.unwrap();
     let error = relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap_err();
     assert!(matches!(error, StoreError::Locked(_)), "{error}");
     store.execute("rollback").await.unwrap();
-}
-
-#[tokio::test]
-#[ignore = "needs PostgreSQL and PgBouncer"]
-async fn a_pooler_in_transaction_mode_that_was_not_configured_is_refused_and_its_sessions_stay_as_they_were() {
-    let store = TestStore::postgres().await;
-    let pooler = tokio::task::spawn_blocking(TestPgBouncer::shared).await.unwrap();
-    let url = pooler.url_of(&store.options.url);
-    let options = StoreOptions { url, notify: Notify::PollOnly, ..store.options.clone() };
-    let relay = Store::connect(&options).await.unwrap();
-
-    let Err(StoreError::Broken(error)) = relay.outbox.due_topics().await else { panic!("it is refused") };
-
-    assert!(error.contains("pooler = \"transaction\""), "{error}");
-    let pooled = Store::connect(&StoreOptions { pooler: Pooler::Transaction, ..options }).await.unwrap();
-    pooled.outbox.due_topics().await.unwrap();
 }
 
 #[tokio::test]

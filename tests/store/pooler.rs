@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use outboxd_client::{NewMessage, Outbox, publish};
 use outboxd_core::{LeaseStatus, Transition};
 use outboxd_store::{
-    Migrated, Notify, Pooler, Selection, Store, StoreOptions, TableName, Wake, check_version, migrate,
+    Listening, Migrated, Notify, Pooler, Selection, Store, StoreOptions, TableName, Wake, check_version, migrate,
 };
 use outboxd_test_support::pgbouncer::TestPgBouncer;
 use outboxd_test_support::postgres::TestPostgres;
@@ -206,8 +206,13 @@ async fn a_direct_url_listens_past_the_pooler() {
     let (store, options) = pooled().await;
     let listen_url = Some(store.options.url.clone());
     let relay = Store::connect(&StoreOptions { notify: Notify::Listen, listen_url, ..options }).await.unwrap();
+
+    assert_is_notified(&store, &relay).await;
+}
+
+async fn assert_is_notified(store: &TestStore, relay: &Store) {
     relay.outbox.wait_for_work(Duration::from_millis(30)).await;
-    crate::wake::until_a_relay_sleeps(&store).await;
+    crate::wake::until_a_relay_sleeps(store).await;
     while relay.outbox.wait_for_work(Duration::from_millis(300)).await == Wake::Notify {}
 
     store.publish_one(draft(TOPIC)).await;
@@ -227,4 +232,92 @@ async fn a_direct_url_vacuums_past_the_pooler() {
     let relay = Store::connect(&StoreOptions { listen_url, ..options }).await.unwrap();
 
     assert!(crate::vacuum::is_vacuumed_by(&store, &relay).await);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
+async fn a_pooler_in_session_mode_keeps_notifications_and_vacuum() {
+    let store = TestStore::postgres().await;
+    let url = tokio::task::spawn_blocking(TestPgBouncer::of_sessions).await.unwrap().url_of(&store.options.url);
+    let relay = Store::connect(&StoreOptions { url, notify: Notify::Listen, ..store.options.clone() }).await.unwrap();
+
+    assert!(crate::vacuum::is_vacuumed_by(&store, &relay).await);
+    assert_is_notified(&store, &relay).await;
+}
+
+/// What both of the pooler's server connections have kept: settings, named statements and channels.
+async fn session_state(url: &str) -> Vec<String> {
+    const STATE: &str = "begin;
+        select name from pg_settings where source = 'session' and name <> all ('{application_name, client_encoding, DateStyle, TimeZone}')
+        union all select name from pg_prepared_statements
+        union all select pg_listening_channels()";
+    let connect = PgConnectOptions::from_str(url).unwrap().extra_float_digits(None);
+    let mut clients = Vec::new();
+    let mut state = Vec::new();
+    for _ in 0..2 {
+        let mut client = PgConnection::connect_with(&connect).await.unwrap();
+        let rows = sqlx::raw_sql(STATE).fetch_all(&mut client).await.unwrap();
+        state.extend(rows.iter().map(|row| sqlx::Row::get::<String, _>(row, 0)));
+        clients.push(client);
+    }
+    state
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL and PgBouncer"]
+async fn a_busy_pooler_gets_no_session_state_whether_or_not_it_is_declared() {
+    for (pooler, listening) in [(Pooler::None, Listening::Lost), (Pooler::Transaction, Listening::Never)] {
+        let (store, options) = pooled().await;
+        let options = StoreOptions { pooler, notify: Notify::Listen, ..options };
+        let connect = PgConnectOptions::from_str(&options.url).unwrap().extra_float_digits(None);
+        let application = async || loop {
+            let mut client = PgConnection::connect_with(&connect).await.unwrap();
+            for _ in 0..100 {
+                sqlx::raw_sql("select pg_sleep(0.002)").execute(&mut client).await.unwrap();
+            }
+        };
+        let relays = async {
+            for _ in 0..5 {
+                let relay = Store::connect(&options).await.unwrap();
+                store.publish_one(draft(TOPIC)).await;
+                let claims = relay.outbox.claim(&[lane(TOPIC, 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
+                let settled = relay.outbox.settle(&[settlement(&claims[0], Transition::Delivered)]).await.unwrap();
+                relay.admin.stats().await.unwrap();
+                assert_eq!(settled, [LeaseStatus::Held]);
+                assert_eq!(relay.admin.listening(), listening);
+            }
+            outboxd_store::examine(&options, Duration::from_secs(60)).await.unwrap();
+        };
+
+        tokio::select! {
+            () = relays => {}
+            _ = futures::future::join_all([application(), application(), application()]) => unreachable!(),
+        }
+
+        assert_eq!(session_state(&options.url).await, Vec::<String>::new(), "with {pooler:?}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_direct_connection_keeps_its_plans_and_only_a_claim_commits_without_a_flush() {
+    let store = TestStore::postgres().await;
+    let record = "create table seen (number serial, line text);
+        create function see() returns trigger language plpgsql as $$ begin
+            insert into shop.seen (line) select concat_ws(' ', current_setting('application_name'), count(*) > 0, s.setting)
+            from pg_settings as s, pg_prepared_statements where s.name = 'synchronous_commit' group by s.setting;
+            return new;
+        end $$;
+        create trigger see before update on outbox for each row execute function see();
+        do $$ begin execute format('alter database %I set synchronous_commit = on', current_database()); end $$";
+    store.execute(record).await.unwrap();
+    let store = store.reconnect(|_| {}).await;
+    store.publish_one(draft(TOPIC)).await;
+
+    let claims = store.claim(1).await;
+    store.settle_one(&claims[0], Transition::Delivered).await;
+
+    let seen = sqlx::query_scalar("select line from shop.seen order by number");
+    let seen: Vec<String> = seen.fetch_all(&mut store.postgres_connection().await).await.unwrap();
+    assert_eq!(seen, ["outboxd t off", "outboxd t on"]);
 }

@@ -26,12 +26,15 @@ pub(crate) const SETTLE_LOCK_TIMEOUT: Duration = Duration::from_millis(150);
 pub(crate) type Opener<C> = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<C, StoreError>> + Send>> + Send + Sync>;
 
 #[async_trait]
-pub(crate) trait Writable: Connection + 'static {
+pub(crate) trait Writable: Send + 'static {
     /// Whether the server accepts writes.
     async fn is_writable(&mut self) -> sqlx::Result<bool>;
 
     /// Runs statements that change the session's settings.
     async fn set_up(&mut self, settings: Arc<str>) -> sqlx::Result<()>;
+
+    /// Closes the connection without waiting.
+    fn hang_up(self);
 }
 
 /// A file has no replicas.
@@ -43,6 +46,10 @@ impl Writable for SqliteConnection {
 
     async fn set_up(&mut self, settings: Arc<str>) -> sqlx::Result<()> {
         sqlx::raw_sql(AssertSqlSafe(settings)).execute(self).await.map(drop)
+    }
+
+    fn hang_up(self) {
+        close_at_once(self);
     }
 }
 
@@ -58,7 +65,7 @@ pub(crate) enum Connections<C: Writable> {
     Shared(Arc<Borrower<C>>),
 }
 
-pub(crate) struct Pool<C: Connection> {
+pub(crate) struct Pool<C: Writable> {
     open: Opener<C>,
     /// The connection that responded last is at the end.
     idle: Mutex<Vec<(C, Times)>>,
@@ -128,11 +135,12 @@ impl<C: Writable> Connections<C> {
     }
 }
 
-impl<C: Connection> Pool<C> {
+impl<C: Writable> Pool<C> {
     /// Takes an idle connection with the time that it was opened, and closes those that cannot be trusted.
     fn take(&self, now: Instant) -> Option<(C, Instant)> {
         let mut idle = self.idle();
-        idle.extract_if(.., |(_, times)| !self.way.trusts(*times, now)).for_each(|(connection, _)| hang_up(connection));
+        idle.extract_if(.., |(_, times)| !self.way.trusts(*times, now))
+            .for_each(|(connection, _)| connection.hang_up());
         idle.pop().map(|(connection, times)| (connection, times.opened_at))
     }
 
@@ -140,16 +148,13 @@ impl<C: Connection> Pool<C> {
         self.idle().push((connection, Times { opened_at, responded_at: Instant::now() }));
     }
 
-    async fn renew(self: Arc<Self>)
-    where
-        C: Writable,
-    {
+    async fn renew(self: Arc<Self>) {
         let keep = |connection, opened_at| self.keep(connection, opened_at);
         renew(&self.open, &self.way, self.give_up_after, keep).await;
     }
 
     fn close(&self) {
-        self.idle().drain(..).for_each(|(connection, _)| hang_up(connection));
+        self.idle().drain(..).for_each(|(connection, _)| connection.hang_up());
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<(C, Times)>> {
@@ -157,7 +162,7 @@ impl<C: Connection> Pool<C> {
     }
 }
 
-impl<C: Connection> Drop for Pool<C> {
+impl<C: Writable> Drop for Pool<C> {
     fn drop(&mut self) {
         self.close();
     }
@@ -171,7 +176,7 @@ pub(crate) async fn renew<C: Writable>(open: &Opener<C>, way: &Way, limit: Durat
         if connection.is_writable().await? {
             return Ok(connection);
         }
-        hang_up(connection);
+        connection.hang_up();
         Err(StoreError::Unavailable(READ_ONLY.into()))
     };
     match within(limit, open_writable).await {
@@ -187,19 +192,19 @@ pub(crate) async fn renew<C: Writable>(open: &Opener<C>, way: &Way, limit: Durat
 }
 
 /// Closes a connection whose statement failed.
-pub(crate) fn discard<C: Connection>(way: &Way, connection: C, error: &sqlx::Error) {
+pub(crate) fn discard<C: Writable>(way: &Way, connection: C, error: &sqlx::Error) {
     if concerns_others(error) {
         way.broke(Instant::now());
     }
     // After any other error, the rest of a statement may still be in the send buffer.
     if error.as_database_error().is_some() {
-        hang_up(connection);
+        connection.hang_up();
     }
 }
 
 /// Closes an idle connection with the protocol's goodbye, without which servers count and log it as aborted. One poll
 /// writes those few bytes, so this never waits for a dead server and also works while the process exits.
-pub(crate) fn hang_up<C: Connection>(connection: C) {
+pub(crate) fn close_at_once<C: Connection>(connection: C) {
     let _ = pin!(connection.close()).poll(&mut Context::from_waker(Waker::noop()));
 }
 

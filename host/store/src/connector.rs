@@ -28,7 +28,7 @@ const NEXT_SERVER_AFTER: Duration = Duration::from_secs(1);
 const PRIMARY_WITHIN: Duration = Duration::from_secs(5);
 
 /// What differs between PostgreSQL and MySQL while connecting.
-pub(crate) trait Driver: Writable + Sized {
+pub(crate) trait Driver: Writable + Connection + Sized {
     /// The URL parameter that turns TLS off.
     const WITHOUT_TLS: &'static str;
 
@@ -91,7 +91,7 @@ impl<C: Driver> Connector<C> {
     }
 
     pub(crate) async fn open(&self) -> Result<Opened<C>, StoreError> {
-        self.open_with(|options| options).await
+        self.open_with(&|options| options).await
     }
 
     /// Finds the primary for a caller that has to open its connection itself.
@@ -104,7 +104,10 @@ impl<C: Driver> Connector<C> {
 
     /// Opens a connection with adjusted options. Of several hosts, or several addresses of one host, it chooses a
     /// writable one.
-    pub(crate) async fn open_with(&self, adjust: fn(C::Options) -> C::Options) -> Result<Opened<C>, StoreError> {
+    pub(crate) async fn open_with(
+        &self,
+        adjust: &(dyn Fn(C::Options) -> C::Options + Sync),
+    ) -> Result<Opened<C>, StoreError> {
         let url = self.url.clone();
         let mut servers = spawn_blocking(move || C::servers(&url())).await.map_err(StoreError::aborted)??;
         if let Some(authorize) = &self.authorize {

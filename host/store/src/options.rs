@@ -97,6 +97,7 @@ pub enum Notify {
 /// The pooler between us and PostgreSQL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pooler {
+    /// Each connection is tested. One that isn't proven to be direct is used as if it led to a pooler.
     None,
     /// The pooler lends a server connection for one transaction: each statement gets a transaction of its own, and
     /// nothing is prepared or set for longer.
@@ -111,6 +112,13 @@ pub enum SqliteSynchronous {
     /// A commit does not wait. A power cut may undo the latest settles, so that messages are delivered again; none is
     /// lost.
     Normal,
+}
+
+impl StoreOptions {
+    /// Whether a relay on PostgreSQL tries to listen for notifications.
+    pub(crate) fn listens(&self) -> bool {
+        self.notify == Notify::Listen && (self.pooler == Pooler::None || self.listen_url.is_some())
+    }
 }
 
 impl Default for StoreOptions {

@@ -245,8 +245,7 @@ async fn postgres_counts_no_abandoned_session() {
     };
     until("connections and listener were replaced several times", were_replaced).await;
 
-    // The check for a pooler drops a connection that takes longer than a second.
-    assert!(count(&mut observer, &sessions("sessions_abandoned")).await <= abandoned + 2);
+    assert_eq!(count(&mut observer, &sessions("sessions_abandoned")).await, abandoned);
     observer.close().await.unwrap();
 }
 

@@ -34,7 +34,9 @@ async fn the_rights_of_the_docs_are_enough_and_a_missing_one_is_named() {
     assert!(format!("{findings:?}").contains("outbox_tallies"), "{findings:?}");
     store.execute(&format!("revoke delete on outbox_keys from relay_{}@localhost", database(&store))).await.unwrap();
     let failures = failures(&relay).await;
-    assert!(failures.starts_with("privileges: DELETE") && failures.contains("outbox_keys"), "{failures}");
+    assert!(failures.starts_with("privileges: this role lacks privileges for delivery"), "{failures}");
+    let findings = outboxd_store::examine(&relay, std::time::Duration::from_secs(60)).await.unwrap();
+    assert!(format!("{findings:?}").contains("outbox_keys"), "{findings:?}");
 }
 
 #[tokio::test]

@@ -96,17 +96,17 @@ async fn a_foreign_table_leaves_the_shared_connection_usable() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL and PgBouncer"]
-async fn outboxes_deliver_behind_a_pooler_only_if_it_is_declared() {
+async fn outboxes_deliver_behind_a_pooler_whether_or_not_it_is_declared() {
     let pooler = tokio::task::spawn_blocking(TestPgBouncer::shared).await.unwrap();
     let (servers, direct) = (servers(20), postgres());
-    let undeclared = options(&pooler.url_of(&direct), "outbox");
+    let url = pooler.url_of(&direct);
 
-    let Err(error) = servers.connect_as("undeclared", &undeclared).await else { panic!("it opens") };
-    assert!(error.to_string().contains("pooler in transaction mode"), "{error}");
-
-    for (table, listen_url) in [("polled", None), ("notified", Some(direct.clone()))] {
-        let declared = StoreOptions { pooler: Pooler::Transaction, listen_url, ..options(&undeclared.url, table) };
-        let mut tenant = Tenant::open(&servers, declared).await;
+    for (table, pooler, listen_url) in [
+        ("undeclared", Pooler::None, None),
+        ("polled", Pooler::Transaction, None),
+        ("notified", Pooler::Transaction, Some(direct.clone())),
+    ] {
+        let mut tenant = Tenant::open(&servers, StoreOptions { pooler, listen_url, ..options(&url, table) }).await;
         tenant.options.url.clone_from(&direct);
         tenant.fall_asleep().await;
         tenant.publish().await;

@@ -9,7 +9,7 @@ use outboxd_core::mysql_url;
 use sqlx::ConnectOptions;
 use sqlx::mysql::{MySqlConnectOptions, MySqlConnection, MySqlSslMode};
 
-use crate::connections::Writable;
+use crate::connections::{Writable, close_at_once};
 use crate::connector::{Connector, Driver, Server};
 use crate::{StoreError, StoreOptions};
 
@@ -69,6 +69,10 @@ impl Writable for MySqlConnection {
 
     async fn set_up(&mut self, settings: Arc<str>) -> sqlx::Result<()> {
         sqlx::raw_sql(sqlx::AssertSqlSafe(settings)).execute(self).await.map(drop)
+    }
+
+    fn hang_up(self) {
+        close_at_once(self);
     }
 }
 

@@ -14,7 +14,6 @@ use super::MySql;
 use super::claim::claim_successors;
 use super::effects::publish;
 use super::literal::{Sql, fill, list};
-use super::privileges;
 use super::turns::{Locked, hex, start, update_keys};
 use crate::change::{Change, DELETED};
 use crate::claiming::claim;

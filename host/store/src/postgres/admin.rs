@@ -181,7 +181,7 @@ impl Database for Postgres {
 
 impl Postgres {
     fn bound(&self, Query { sql, parameters }: Query) -> Bound {
-        let unbound = sqlx::query(AssertSqlSafe(sql)).persistent(self.prepared);
+        let unbound = sqlx::query(AssertSqlSafe(sql));
         parameters.into_iter().fold(unbound, |query, parameter| match parameter {
             Parameter::Text(text) => query.bind(text),
             Parameter::Number(number) => query.bind(number),

@@ -9,7 +9,7 @@ use outboxd_core::PostgresUrl;
 use sqlx::ConnectOptions;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
 
-use crate::connections::Writable;
+use crate::connections::{Writable, close_at_once};
 use crate::connector::{Authorize, Connector, Driver, Server};
 use crate::{PasswordSource, Pooler, StoreError, StoreOptions};
 
@@ -106,6 +106,10 @@ impl Writable for PgConnection {
     async fn set_up(&mut self, settings: Arc<str>) -> sqlx::Result<()> {
         sqlx::raw_sql(sqlx::AssertSqlSafe(settings)).execute(self).await.map(drop)
     }
+
+    fn hang_up(self) {
+        close_at_once(self);
+    }
 }
 
 /// Also reads libpq's environment variables and password file. The options contain nothing that a pooler would reject
@@ -118,11 +122,12 @@ fn server(url: String) -> Result<Server<PgConnection>, StoreError> {
     let is_socket = options.get_socket().is_some() || host.starts_with('/');
     let host = (!is_socket).then(|| (host, options.get_port()));
     // The driver would log the whole text of each slow statement.
-    let options = options
-        .application_name(APPLICATION_NAME.get().map_or("outboxd", String::as_str))
-        .extra_float_digits(None)
-        .disable_statement_logging();
+    let options = options.application_name(application_name()).extra_float_digits(None).disable_statement_logging();
     Ok(Server { url, options, host })
+}
+
+pub(super) fn application_name() -> &'static str {
+    APPLICATION_NAME.get().map_or("outboxd", String::as_str)
 }
 
 /// Replaces the name `outboxd` of all connections of this process.

@@ -62,7 +62,7 @@ impl Postgres {
     /// Binds the message IDs and lease IDs as the first two parameters. Returns `None` if there are no leases.
     fn fenced<'a>(&self, sql: &Arc<str>, leases: impl Iterator<Item = &'a Held>) -> Option<Query> {
         let (ids, lease_ids): (Vec<Uuid>, Vec<Uuid>) = leases.map(|held| (held.id.0, held.lease_id.0)).unzip();
-        let query = sqlx::query(AssertSqlSafe(sql.clone())).persistent(self.prepared);
+        let query = sqlx::query(AssertSqlSafe(sql.clone()));
         (!ids.is_empty()).then(|| query.bind(ids).bind(lease_ids))
     }
 }

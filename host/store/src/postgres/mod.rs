@@ -13,6 +13,7 @@ mod doctor;
 mod driver;
 mod effects;
 mod exposure;
+mod group;
 mod migrate;
 mod notices;
 mod objects;
@@ -36,6 +37,7 @@ pub(crate) use doctor::examine;
 pub(crate) use driver::{addresses, connector};
 pub(crate) use migrate::{LOCK_TIMEOUT, check_version, enable_features, index_keys, migrate, print};
 pub(crate) use repair::repair;
+pub(crate) use session::Session;
 pub(crate) use shared::Shared;
 
 crate::statement::statements! {

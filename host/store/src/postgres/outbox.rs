@@ -35,18 +35,10 @@ impl DeliveryStore for Postgres {
         let (ids, lease_ids): (Vec<Uuid>, Vec<Uuid>) =
             in_order(held).iter().map(|held| (held.id.0, held.lease_id.0)).unzip();
         let (sql, lease_ms) = (AssertSqlSafe(self.sql.renew.clone()), lease_ms(lease));
-        let prepared = self.prepared;
         let rows: Vec<HeldRow<Uuid>> = self
             .settles
             .run(move |connection| {
-                Box::pin(
-                    sqlx::query_as(sql)
-                        .persistent(prepared)
-                        .bind(ids)
-                        .bind(lease_ids)
-                        .bind(lease_ms)
-                        .fetch_all(connection),
-                )
+                Box::pin(sqlx::query_as(sql).bind(ids).bind(lease_ids).bind(lease_ms).fetch_all(connection))
             })
             .await?;
         self.made_dead(rows.len() as u64);
@@ -54,7 +46,7 @@ impl DeliveryStore for Postgres {
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
-        let query = sqlx::query(AssertSqlSafe(self.sql.save.clone())).persistent(self.prepared);
+        let query = sqlx::query(AssertSqlSafe(self.sql.save.clone()));
         let query = query.bind(held.id.0).bind(held.lease_id.0).bind(checkpoint.to_column());
         let rows = self.checkpoints.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected();
         self.made_dead(rows);
@@ -62,7 +54,7 @@ impl DeliveryStore for Postgres {
     }
 
     async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
-        let query = sqlx::query_scalar(AssertSqlSafe(self.sql.saved.clone())).persistent(self.prepared);
+        let query = sqlx::query_scalar(AssertSqlSafe(self.sql.saved.clone()));
         let query = query.bind(held.id.0).bind(held.lease_id.0);
         self.checkpoints.run(move |connection| Box::pin(query.fetch_optional(connection))).await.map(saved)
     }
@@ -166,7 +158,7 @@ impl DeliveryStore for Postgres {
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
-        let query = sqlx::query_as(AssertSqlSafe(self.sql.sleepers.clone())).persistent(self.prepared);
+        let query = sqlx::query_as(AssertSqlSafe(self.sql.sleepers.clone()));
         let query = query.bind(page.topic.to_owned()).bind(page.start().due_us).bind(page.start().id.0);
         let query = query.bind(milliseconds(page.within)).bind(i64::from(page.limit)).bind(kind.reason());
         kind.page(self.people.run(move |connection| Box::pin(query.fetch_all(connection))).await?, page.limit)
@@ -174,7 +166,7 @@ impl DeliveryStore for Postgres {
 
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
         let (ids, due_us): (Vec<Uuid>, Vec<i64>) = messages.iter().map(|one| (one.id.0, one.due_us)).unzip();
-        let query = sqlx::query(AssertSqlSafe(self.sql.wake_sleepers.clone())).persistent(self.prepared);
+        let query = sqlx::query(AssertSqlSafe(self.sql.wake_sleepers.clone()));
         let query = query.bind(ids).bind(due_us);
         let woken = self.claims.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected();
         self.made_dead(woken);
@@ -214,12 +206,7 @@ impl Claims for Postgres {
     async fn window_start(&self, topic: &str, start: Position, edge: Edge) -> Result<Option<Position>, StoreError> {
         let (direction, offset) = edge.order();
         let sql = AssertSqlSafe(self.sql.window_start.with([("direction", direction.into())]));
-        let query = sqlx::query_as(sql)
-            .persistent(self.prepared)
-            .bind(topic.to_owned())
-            .bind(start.due_us)
-            .bind(start.id.0)
-            .bind(offset);
+        let query = sqlx::query_as(sql).bind(topic.to_owned()).bind(start.due_us).bind(start.id.0).bind(offset);
         let found: Option<(i64, Uuid)> =
             self.claims.run(move |connection| Box::pin(query.fetch_optional(connection))).await?;
         Ok(found.map(|(due_us, id)| Position { due_us, id: MessageId(id) }))
@@ -233,7 +220,7 @@ impl Claims for Postgres {
 impl Postgres {
     async fn poll(&self, poll: &Poll) -> Result<Vec<(i64, String)>, StoreError> {
         let (topics, due_us, ids) = start_columns(poll.starts.0.keys(), &poll.starts);
-        let query = sqlx::query_as(AssertSqlSafe(self.sql.due_topics.clone())).persistent(self.prepared);
+        let query = sqlx::query_as(AssertSqlSafe(self.sql.due_topics.clone()));
         let query = query.bind(topics).bind(due_us).bind(ids);
         let rows = self.claims.run(move |connection| Box::pin(query.fetch_all(connection)));
         let topics = polling::run(&self.claim_state.bounds, poll, rows).await?;
@@ -252,11 +239,10 @@ impl Postgres {
         let slots: Vec<i64> = lanes.iter().map(|lane| i64::from(lane.slots)).collect();
         let by_key = lanes.iter().any(|lane| lane.order != Order::None).then(|| are_ordered(lanes));
         let (sql, lease_ms, payload_max) = (AssertSqlSafe(sql.clone()), lease_ms(terms.lease), self.payload_max);
-        let (prepared, window) = (self.prepared, window(lanes, ArrangeMode::Idle));
+        let window = window(lanes, ArrangeMode::Idle);
         self.claims
             .run(move |connection| {
                 let query = sqlx::query(sql)
-                    .persistent(prepared)
                     .bind(topics)
                     .bind(slots)
                     .bind(lease_ms)

@@ -25,10 +25,8 @@ impl Postgres {
                     "the database rejected a claim; repairing messages that violate the table's check constraint",
                     &error,
                 );
-                let (repair, prepared) = (AssertSqlSafe(self.sql.repair_rows.clone()), self.prepared);
-                let repairing = self
-                    .claims
-                    .run(move |connection| Box::pin(sqlx::query(repair).persistent(prepared).execute(connection)));
+                let repair = AssertSqlSafe(self.sql.repair_rows.clone());
+                let repairing = self.claims.run(move |connection| Box::pin(sqlx::query(repair).execute(connection)));
                 repairing.await?;
                 statement().await
             }
@@ -89,11 +87,9 @@ impl Postgres {
 
     /// Rewrites changes in a form that any table accepts, after the table has rejected one.
     pub(super) async fn plain(&self, changes: Vec<Change>, error: &str) -> Result<Vec<Change>, StoreError> {
-        let (sql, prepared) = (AssertSqlSafe(self.sql.error_chars_max.clone()), self.prepared);
-        let chars_max: Option<i64> = self
-            .settles
-            .run(move |connection| Box::pin(sqlx::query_scalar(sql).persistent(prepared).fetch_one(connection)))
-            .await?;
+        let sql = AssertSqlSafe(self.sql.error_chars_max.clone());
+        let chars_max: Option<i64> =
+            self.settles.run(move |connection| Box::pin(sqlx::query_scalar(sql).fetch_one(connection))).await?;
         let chars_max = chars_max.and_then(|chars| usize::try_from(chars).ok()).unwrap_or(usize::MAX);
         self.refusals.log("the database rejected a result; it is saved as ASCII, and its message is kept", &error);
         Ok(changes.into_iter().map(|change| change.plain(chars_max)).collect())

@@ -1,105 +1,134 @@
-//! The beginning of a session. Poolers refuse settings in the startup message, or drop them, so a connection is opened
-//! without them and set up afterwards, in one round trip.
+//! Opens connections, and keeps their settings away from other clients.
+//!
+//! A pooler may lend a server connection to another client after each transaction, and no test reliably detects that. So a
+//! connection gets session settings and named statements only if it is proven to be direct. On any other, each statement runs in
+//! a transaction that has the settings.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgRow};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, FromRow, Row as _};
-use tokio::sync::{Mutex, OnceCell};
 use tokio::time::timeout;
+use uuid::Uuid;
 
 use super::driver::PgConnector;
-use crate::connections::Opener;
+use crate::connections::{Opener, Writable};
 use crate::connector::Opened;
+use crate::table::literal;
 use crate::{Pooler, StoreError};
 
-/// The number of comparisons of two connections' backends. A pooler lends the backend that was released last.
-const TRIES: usize = 3;
+/// How often two connections' backends are compared. A busy pooler lends them at random.
+const COMPARISONS: usize = 16;
+const SECOND_CLIENT_WITHIN: Duration = Duration::from_secs(2);
 
-/// The longest wait for the answer. A pooler whose few server connections are all in use makes us wait; the question is
-/// then dropped.
-const ASKED_FOR: Duration = Duration::from_secs(1);
+pub(crate) struct Session {
+    pub(super) connection: PgConnection,
+    /// The backend was started for this connection.
+    pub(super) is_direct: bool,
+}
 
-pub(super) const SHARED: &str = "the URL leads to a pooler in transaction mode; set pooler = \"transaction\"";
+impl Session {
+    /// Opens a connection that the server lists as `name`.
+    async fn open(connector: &PgConnector, pooler: Pooler, name: &str) -> Result<Session, StoreError> {
+        if pooler == Pooler::None {
+            let (session, _) = Session::probe(connector, name).await?;
+            if session.is_direct {
+                return Ok(session);
+            }
+            session.hang_up();
+        }
+        // Without its cache, the driver names no statement. A pooler would mix up the names.
+        let unnamed = |options: PgConnectOptions| options.application_name(name).statement_cache_capacity(0);
+        Ok(Session { connection: connector.open_with(&unnamed).await?.connection, is_direct: false })
+    }
 
-/// Whether the path to the server was checked: once for all connections of a store.
-pub(super) type Looked = Arc<OnceCell<()>>;
+    /// Opens a connection and finds out whether it is direct. Also returns the options that lead to the same server.
+    ///
+    /// The startup message has a random application name, which becomes the backend's default. A pooler starts its backends
+    /// itself, and passes a client's name on with `set`.
+    pub(super) async fn probe(connector: &PgConnector, name: &str) -> Result<(Session, PgConnectOptions), StoreError> {
+        let marker = format!("outboxd connecting {}", Uuid::new_v4().simple());
+        let marked = |options: PgConnectOptions| options.application_name(&marker);
+        let Opened { mut connection, server } = connector.open_with(&marked).await?;
+        let rename_if_direct = format!(
+            "select set_config('application_name', {}, false) where set_config('application_name', null, true) = '{marker}'",
+            literal(name)
+        );
+        let renamed = sqlx::raw_sql(AssertSqlSafe(rename_if_direct)).fetch_all(&mut connection).await?;
+        Ok((Session { connection, is_direct: !renamed.is_empty() }, server.options.application_name(name)))
+    }
 
-/// Opens connections and applies the settings. Fails behind a pooler in transaction mode, since the settings would change
-/// another client's session.
+    /// Whether a pooler was seen to lend this connection's backend to another, or another backend to it. `options` lead to the
+    /// same server.
+    pub(super) async fn is_shared(&mut self, options: &PgConnectOptions) -> Result<bool, StoreError> {
+        if self.is_direct {
+            return Ok(false);
+        }
+        let own = backend(&mut self.connection).await?;
+        let mut other = timeout(SECOND_CLIENT_WITHIN, options.connect()).await.ok().and_then(Result::ok);
+        let mut is_shared = false;
+        for _ in 0..COMPARISONS {
+            // Most poolers lend the backend that was released last. A full pool in session mode has none for a second client.
+            if let Some(connection) = &mut other {
+                match timeout(SECOND_CLIENT_WITHIN, backend(connection)).await {
+                    Ok(Ok(lent)) => is_shared = lent == own,
+                    _ => other = None,
+                }
+            }
+            // Asking twice in a row finds the poolers whose backends take turns.
+            is_shared =
+                is_shared || backend(&mut self.connection).await? != own || backend(&mut self.connection).await? != own;
+            if is_shared {
+                break;
+            }
+        }
+        other.into_iter().for_each(Writable::hang_up);
+        Ok(is_shared)
+    }
+
+    /// Returns the statement that begins a transaction. `with_settings` is the one that also applies the settings.
+    pub(super) fn begin<'a>(&self, with_settings: &'a str) -> &'a str {
+        if self.is_direct { "begin" } else { with_settings }
+    }
+}
+
+#[async_trait]
+impl Writable for Session {
+    async fn is_writable(&mut self) -> sqlx::Result<bool> {
+        self.connection.is_writable().await
+    }
+
+    async fn set_up(&mut self, settings: Arc<str>) -> sqlx::Result<()> {
+        if self.is_direct && !settings.is_empty() { self.connection.set_up(settings).await } else { Ok(()) }
+    }
+
+    fn hang_up(self) {
+        self.connection.hang_up();
+    }
+}
+
+/// Opens connections, and applies `settings` to the direct ones.
 pub(super) fn opener(
     connector: PgConnector,
-    adjust: fn(PgConnectOptions) -> PgConnectOptions,
-    settings: &[(&'static str, String)],
-    looked: Looked,
-) -> Opener<PgConnection> {
-    let set = set(settings);
+    pooler: Pooler,
+    name: &'static str,
+    settings: Arc<str>,
+) -> Opener<Session> {
     Box::new(move || {
-        let (connector, set, looked) = (connector.clone(), set.clone(), looked.clone());
+        let connector = connector.clone();
+        let settings = settings.clone();
         Box::pin(async move {
-            let Opened { mut connection, server } = connector.open_with(adjust).await?;
-            looked.get_or_try_init(|| refuse_shared(&mut connection, &server.options)).await?;
-            sqlx::raw_sql(AssertSqlSafe(set)).execute(&mut connection).await?;
-            Ok(connection)
+            let mut session = Session::open(&connector, pooler, name).await?;
+            session.set_up(settings).await?;
+            Ok(session)
         })
     })
-}
-
-/// Opens connections that many outboxes share, without settings. The check for a pooler needs a second connection, which
-/// is the budget's `spare` one.
-pub(super) fn shared_opener(connector: PgConnector, pooler: Pooler, spare: Arc<Mutex<()>>) -> Opener<PgConnection> {
-    let looked = Looked::default();
-    Box::new(move || {
-        let (connector, looked, spare) = (connector.clone(), looked.clone(), spare.clone());
-        Box::pin(async move {
-            let Opened { mut connection, server } = connector.open().await?;
-            if pooler == Pooler::None {
-                let check = async {
-                    let _spare = spare.lock().await;
-                    refuse_shared(&mut connection, &server.options).await
-                };
-                looked.get_or_try_init(|| check).await?;
-            }
-            Ok(connection)
-        })
-    })
-}
-
-/// Joins the settings to one text, which takes one round trip.
-pub(super) fn set(settings: &[(&'static str, String)]) -> Arc<str> {
-    settings.iter().map(|(name, value)| format!("set {name} = '{value}'")).collect::<Vec<_>>().join("; ").into()
-}
-
-async fn refuse_shared(connection: &mut PgConnection, options: &PgConnectOptions) -> Result<(), sqlx::Error> {
-    match timeout(ASKED_FOR, shares_a_backend(connection, options)).await {
-        Ok(Ok(true)) => Err(sqlx::Error::Configuration(SHARED.into())),
-        // An error means that the server has no second connection to spare, and is no pooler.
-        Ok(Ok(false) | Err(_)) | Err(_) => Ok(()),
-    }
-}
-
-/// Whether another connection is served by the same process, which means that a pooler in transaction mode is in
-/// between.
-pub(super) async fn shares_a_backend(
-    connection: &mut PgConnection,
-    options: &PgConnectOptions,
-) -> Result<bool, sqlx::Error> {
-    // The setting makes Amazon's RDS Proxy keep one server connection for the whole session.
-    sqlx::raw_sql("set outboxd.session = 'kept'").execute(&mut *connection).await?;
-    let mut other = options.connect().await?;
-    let mut shared = false;
-    for _ in 0..TRIES {
-        // The questions must follow each other: the pooler then lends the backend that the first one has just given
-        // back.
-        shared |= backend(connection).await? == backend(&mut other).await?;
-    }
-    let _ = other.close().await;
-    Ok(shared)
 }
 
 async fn backend(connection: &mut PgConnection) -> Result<i32, sqlx::Error> {
-    // The question must be one message: a prepared one takes two, and a pooler may lend another backend for each.
+    // The query must be one message: a prepared one takes two, and a pooler may lend another backend for each.
     sqlx::raw_sql("select pg_backend_pid()").fetch_one(connection).await?.try_get(0)
 }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::session::set;
 use crate::StoreOptions;
 use crate::connections::SETTLE_LOCK_TIMEOUT;
 use crate::servers::poll::POLL_LOCK_TIMEOUT;
@@ -34,16 +33,32 @@ impl Purpose {
     }
 }
 
+/// The statements that set a new session up for `purpose`, in one round trip.
+pub(super) fn set(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
+    let each = settings(options, purpose).into_iter().map(|(name, value)| format!("set {name} = '{value}'"));
+    Vec::from_iter(each).join("; ").into()
+}
+
+/// The statements that begin a transaction with the settings for `purpose`.
+pub(super) fn begin(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
+    let mut begin = String::from("begin isolation level read committed");
+    for (name, value) in settings(options, purpose).iter().filter(|(name, _)| *name != "default_transaction_isolation")
+    {
+        begin += &format!("; set local {name} = '{value}'");
+    }
+    begin.into()
+}
+
 /// The statements that set a session up for `purpose`, whichever it had before. `reset all` would also undo what a
 /// pooler has set for the client, such as its encoding.
 pub(super) fn switch_to(options: &StoreOptions, purpose: Purpose) -> Arc<str> {
     let own = settings(options, purpose);
     let all = Purpose::ALL.into_iter().flat_map(|other| settings(options, other)).map(|(name, _)| name);
     let others: BTreeSet<&str> = all.filter(|name| own.iter().all(|(own, _)| own != name)).collect();
-    others.into_iter().fold(set(&own).to_string(), |text, name| text + "; reset " + name).into()
+    others.into_iter().fold(set(options, purpose).to_string(), |text, name| text + "; reset " + name).into()
 }
 
-pub(super) fn settings(options: &StoreOptions, purpose: Purpose) -> Vec<(&'static str, String)> {
+fn settings(options: &StoreOptions, purpose: Purpose) -> Vec<(&'static str, String)> {
     let milliseconds = |duration: Duration| duration.as_millis().clamp(1, i32::MAX as u128).to_string();
     let lock_timeout = match purpose {
         Purpose::Settles => options.lock_timeout.min(SETTLE_LOCK_TIMEOUT),
@@ -67,16 +82,12 @@ pub(super) fn settings(options: &StoreOptions, purpose: Purpose) -> Vec<(&'stati
     // become a join with the whole table. A settle must not compare each row with each settlement: that took 140 ms for
     // 500 messages, and the hash join takes 5.
     let planned: &[(&'static str, &str)] = match purpose {
-        // A claim may be lost in a server crash: the row is then due again, and the relay that still works on it is
-        // fenced, as after any crash. A settle does wait for the disk, and the log is written in order, so a settled
-        // message never rests on a lost claim.
         Purpose::Claims => &[
             ("plan_cache_mode", "force_generic_plan"),
             ("enable_seqscan", "off"),
             ("enable_tidscan", "on"),
             // A bitmap scan reads every old version of a key, where key_of.sql stops at the newest.
             ("enable_bitmapscan", "off"),
-            ("synchronous_commit", "off"),
         ],
         Purpose::Settles => &[
             ("plan_cache_mode", "force_generic_plan"),

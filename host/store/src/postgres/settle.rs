@@ -90,7 +90,7 @@ impl Postgres {
     }
 
     fn fenced_by(&self, sql: &Statement, ids: Vec<Uuid>, lease_ids: Vec<Uuid>) -> Query {
-        sqlx::query(AssertSqlSafe(sql.clone())).persistent(self.prepared).bind(ids).bind(lease_ids)
+        sqlx::query(AssertSqlSafe(sql.clone())).bind(ids).bind(lease_ids)
     }
 
     /// Binds the parameters of `pass_slot.sql`.

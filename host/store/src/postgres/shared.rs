@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use sqlx::postgres::PgConnection;
 use sqlx::{AssertSqlSafe, Connection, Row};
-use tokio::sync::OnceCell;
 use tracing::{Instrument as _, Span};
 
-use super::connect::{Group, Parts};
-use super::driver::{PgConnector, connector, listen_connector};
+use super::connect::Parts;
+use super::driver::{PgConnector, application_name, connector, listen_connector};
+use super::group::Group;
 use super::migrate::{inspect, is_outdated};
-use super::session::shared_opener;
+use super::session::{Session, opener};
 use super::settings::{Purpose, switch_to};
 use super::shared_listener::SharedListener;
 use super::vacuum::Vacuum;
 use super::{Postgres, Statements, notices};
-use crate::connections::{Connections, Opener, Writable as _, hang_up};
+use crate::connections::Connections;
 use crate::error::READ_ONLY;
 use crate::migrate::require_version_min;
 use crate::row::milliseconds;
@@ -28,12 +28,12 @@ use crate::servers::poll::{Member, Poller, Probe};
 use crate::servers::pool::{Borrower, DatabasePool, ServerPool, new_id};
 use crate::statement::Names;
 use crate::way::Way;
-use crate::{Migrated, Notify, Pooler, Prepare, Store, StoreError, StoreOptions};
+use crate::{Migrated, Pooler, Prepare, Store, StoreError, StoreOptions};
 
 /// The time between two logins for polls, if the server has more databases than connections. Each one starts a process.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(40);
 
-type Pool = Arc<DatabasePool<PgConnection>>;
+type Pool = Arc<DatabasePool<Session>>;
 
 pub(crate) struct Shared {
     pool: Pool,
@@ -47,13 +47,12 @@ impl Shared {
     /// Opens no connection yet. `listen_server` is the server of the URL for LISTEN.
     pub(crate) fn new(
         options: &StoreOptions,
-        server: Arc<ServerPool<PgConnection>>,
-        listen_server: Arc<ServerPool<PgConnection>>,
+        server: Arc<ServerPool<Session>>,
+        listen_server: Arc<ServerPool<Session>>,
         poll_interval: Duration,
     ) -> Result<Self, StoreError> {
-        let new_pool = |server: Arc<ServerPool<PgConnection>>, connector: PgConnector, pooler| {
-            let open = shared_opener(connector.clone(), pooler, server.budget().spare.clone());
-            let open = if pooler == Pooler::None { after_first_response(connector, open) } else { open };
+        let new_pool = |server: Arc<ServerPool<Session>>, connector: PgConnector, pooler| {
+            let open = opener(connector, pooler, application_name(), "".into());
             let way = Way::to_server(options.connection_age_max, Instant::now());
             DatabasePool::new(server, open, way, options.give_up_after())
         };
@@ -71,54 +70,23 @@ impl Shared {
         let polls = Polls {
             group: group(&polled, &StoreOptions { pooler, ..options.clone() }, new_id(), Purpose::Polls),
             pool: polled,
-            prepared: pooler == Pooler::None,
         };
-        let listener = match options.notify {
-            Notify::Listen => {
-                Some(SharedListener::new(options, listens, group(&pool, options, new_id(), Purpose::Sleepers))?)
-            }
-            Notify::PollOnly => None,
-        };
+        let listen = || SharedListener::new(options, listens, group(&pool, options, new_id(), Purpose::Sleepers));
+        let listener = options.listens().then(listen).transpose()?;
         Ok(Shared { pool, direct, poller: Poller::start(polls, poll_interval), listener })
     }
 
     /// Connections for statements that bring their own transaction.
-    fn for_opening(&self, options: &StoreOptions) -> Connections<PgConnection> {
-        borrow(&self.pool, options, options.pooler, new_id(), Purpose::People)
+    fn for_opening(&self, options: &StoreOptions) -> Connections<Session> {
+        borrow(&self.pool, options, new_id(), Purpose::People)
     }
 }
 
-/// Delays `open` until the database has responded once. Its check for a pooler holds the server's one spare connection, so
-/// databases that accept a login and then hang would keep all others from being opened.
-fn after_first_response(connector: PgConnector, open: Opener<PgConnection>) -> Opener<PgConnection> {
-    let shared = Arc::new((connector, open, OnceCell::new()));
-    Box::new(move || {
-        let shared = shared.clone();
-        Box::pin(async move {
-            let (connector, open, responded) = &*shared;
-            let ask = async {
-                let mut connection = connector.open().await?.connection;
-                connection.is_writable().await?;
-                hang_up(connection);
-                Ok::<_, StoreError>(())
-            };
-            responded.get_or_try_init(|| ask).await?;
-            open().await
-        })
-    })
-}
-
 fn group(pool: &Pool, options: &StoreOptions, outbox: u64, purpose: Purpose) -> Group {
-    Group::over(borrow(pool, options, options.pooler, outbox, purpose), options, purpose)
+    Group::over(borrow(pool, options, outbox, purpose), options, purpose)
 }
 
-fn borrow(
-    pool: &Pool,
-    options: &StoreOptions,
-    pooler: Pooler,
-    outbox: u64,
-    purpose: Purpose,
-) -> Connections<PgConnection> {
+fn borrow(pool: &Pool, options: &StoreOptions, outbox: u64, purpose: Purpose) -> Connections<Session> {
     let class = match purpose {
         Purpose::Claims => Class::Claim,
         Purpose::Settles => Class::Settle,
@@ -127,7 +95,7 @@ fn borrow(
         Purpose::Polls => Class::Poll,
         Purpose::Vacuum => Class::Slow,
     };
-    let settings = if pooler == Pooler::None { switch_to(options, purpose) } else { "".into() };
+    let settings = if options.pooler == Pooler::None { switch_to(options, purpose) } else { "".into() };
     Connections::Shared(Borrower::new(pool, outbox, class, settings, purpose.connections_max(options)))
 }
 
@@ -136,10 +104,11 @@ impl SharedDatabase for Shared {
     fn store(&self, options: &StoreOptions, member: Arc<Member>) -> Result<Store, StoreError> {
         let (id, sql) = (new_id(), Statements::of(options));
         self.poller.add(&member, sql.poll.clone());
-        let vacuums = self.direct.as_ref().map(|pool| borrow(pool, options, Pooler::None, id, Purpose::Vacuum));
+        let unpooled = StoreOptions { pooler: Pooler::None, ..options.clone() };
+        let vacuums = self.direct.as_ref().map(|pool| group(pool, &unpooled, id, Purpose::Vacuum));
         let parts = Parts {
             listener: self.listener.as_ref().map(|shared| shared.add(options, &sql, member.signal.clone())),
-            vacuum: vacuums.map(|connections| Vacuum::over(connections, &sql)),
+            vacuum: vacuums.map(|group| Vacuum::over(group, &sql)),
             signal: member.signal.clone(),
             member: Some(member),
             sql,
@@ -163,7 +132,7 @@ impl SharedDatabase for Shared {
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError> {
         let connections = self.for_opening(options);
         let query = sqlx::raw_sql(include_str!("sql/identity.sql"));
-        let row = connections.run(move |connection| Box::pin(async move { query.fetch_one(connection).await })).await?;
+        let row = connections.run(move |session| Box::pin(query.fetch_one(&mut session.connection))).await?;
         let database: String = row.try_get(0)?;
         let shard = options.shard.map(|shard| shard.id);
         Ok(format!("postgres {:?}", (database, options.table.schema_or_default(), options.table.table(), shard)))
@@ -173,7 +142,7 @@ impl SharedDatabase for Shared {
         let (connections, options) = (self.for_opening(options), options.clone());
         // The warnings are logged in the statement's task, and must name the outbox.
         let span = Span::current();
-        let read = connections.run(move |connection| {
+        let read = connections.run(move |Session { connection, .. }| {
             Box::pin(async move {
                 let version = unchanged_version(&mut *connection, &options, prepare).instrument(span).await;
                 // This sends the rollback of a transaction that failed.
@@ -214,7 +183,6 @@ async fn unchanged_version(
 struct Polls {
     pool: Pool,
     group: Group,
-    prepared: bool,
 }
 
 #[async_trait]
@@ -232,10 +200,9 @@ impl Probe for Polls {
             sql.push(',');
         }
         sql.push_str("current_setting('transaction_read_only') = 'off']");
-        let prepared = self.prepared;
         let polled = self.group.run(move |connection| {
             Box::pin(async move {
-                let query = sqlx::query_scalar(AssertSqlSafe(sql)).persistent(prepared).bind(milliseconds(horizon));
+                let query = sqlx::query_scalar(AssertSqlSafe(sql)).bind(milliseconds(horizon));
                 let mut found: Vec<bool> = query.fetch_one(connection).await?;
                 match found.pop() {
                     Some(true) => Ok(found),

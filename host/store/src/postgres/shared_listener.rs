@@ -18,8 +18,9 @@ use tracing::{debug, info, warn};
 use uuid::Uuid;
 
 use super::Statements;
-use super::connect::Group;
 use super::driver::{PgConnector, listen_connector};
+use super::group::Group;
+use super::session::Session;
 use super::subscription::Subscription;
 use super::wake::{BACKOFF_MAX, BACKOFF_MIN, LOOK_AGAIN_AFTER_MS, Listener, PROBE_AFTER, PROBE_WITHIN};
 use crate::connector::{Driver, server_name};
@@ -59,7 +60,7 @@ impl SharedListener {
     /// Connects when the first outbox waits for work, and only if the server's budget has room for another listener.
     pub(super) fn new(
         options: &StoreOptions,
-        pool: Arc<DatabasePool<PgConnection>>,
+        pool: Arc<DatabasePool<Session>>,
         sleepers: Group,
     ) -> Result<Self, StoreError> {
         let url = options.listen_url.as_ref().unwrap_or(&options.url);
@@ -93,13 +94,13 @@ impl SharedListener {
 }
 
 impl Channels {
-    async fn listen(self: Arc<Self>, pool: Arc<DatabasePool<PgConnection>>) {
+    async fn listen(self: Arc<Self>, pool: Arc<DatabasePool<Session>>) {
         self.added.notified().await;
         let mut backoff = BACKOFF_MIN;
         loop {
             let held = (pool.budget().listeners.acquire().await, pool.vacancy(Class::Listen).await);
             let lost = loop {
-                if let Err(lost) = self.listen_until_old().await {
+                if let Err(lost) = self.listen_until_old(&pool.budget().spare).await {
                     break lost;
                 }
             };
@@ -114,8 +115,8 @@ impl Channels {
     }
 
     /// Listens on one connection until its maximum age. The next one no longer has the channels of removed outboxes.
-    async fn listen_until_old(&self) -> Result<(), StoreError> {
-        let opening = Subscription::connect(&self.connector, "outboxd listener");
+    async fn listen_until_old(&self, spare: &tokio::sync::Mutex<()>) -> Result<(), StoreError> {
+        let opening = Subscription::connect(&self.connector, "outboxd listener", spare);
         let mut subscription = within(self.give_up_after, opening).await?;
         let mut heard = HashSet::new();
         self.subscribe(&mut subscription.listener, &mut heard).await?;

@@ -41,12 +41,10 @@ impl Postgres {
             return Ok(added);
         }
         let changes = serde_json::json!(changes).to_string();
-        let (sql, prepared) = (AssertSqlSafe(self.sql.write_turns.clone()), self.prepared);
+        let sql = AssertSqlSafe(self.sql.write_turns.clone());
         let written: i64 = self
             .claims
-            .run(move |connection| {
-                Box::pin(sqlx::query_scalar(sql).persistent(prepared).bind(changes).fetch_one(connection))
-            })
+            .run(move |connection| Box::pin(sqlx::query_scalar(sql).bind(changes).fetch_one(connection)))
             .await?;
         Ok(added + written.max(0) as u64)
     }
@@ -62,10 +60,10 @@ impl Postgres {
         let (_, free_us, _) = start_columns(lanes.iter().map(|lane| &lane.topic), &self.claim_state.bounds_of(lanes));
         let (window, keys, per_key) = (window(lanes, mode), keys_max(lanes), per_key_max(lanes));
         let are_ordered = are_ordered(lanes);
-        let (sql, prepared) = (AssertSqlSafe(self.sql.read_turns.clone()), self.prepared);
+        let sql = AssertSqlSafe(self.sql.read_turns.clone());
         self.claims
             .run(move |connection| {
-                let query = sqlx::query_as(sql).persistent(prepared).bind(topics).bind(window).bind(keys);
+                let query = sqlx::query_as(sql).bind(topics).bind(window).bind(keys);
                 let query = query.bind(mode == ArrangeMode::Idle).bind(per_key);
                 let query = query.bind(pick == Pick::FirstAttempts).bind(due_us).bind(ids);
                 Box::pin(query.bind(free_us).bind(are_ordered).fetch_all(connection))
@@ -80,7 +78,7 @@ impl Postgres {
         }
         let (places, are_probed): (Vec<_>, Vec<_>) =
             keys.iter().map(|key| (key.place.clone(), key.is_probed())).unzip();
-        let query = sqlx::query_as(AssertSqlSafe(self.sql.held_first_attempts.clone())).persistent(self.prepared);
+        let query = sqlx::query_as(AssertSqlSafe(self.sql.held_first_attempts.clone()));
         let query = query.bind(places).bind(are_probed).bind(per_key);
         let held: Vec<(String, String, Option<i64>)> =
             self.claims.run(move |connection| Box::pin(query.fetch_all(connection))).await?;

@@ -6,16 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use sqlx::AssertSqlSafe;
-use sqlx::postgres::{PgConnectOptions, PgConnection};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::Statements;
 use super::driver::direct_connector;
-use super::session::{Looked, opener};
-use super::settings::{Purpose, settings};
-use crate::connections::Connections;
+use super::group::Group;
+use super::settings::Purpose;
 use crate::way::Way;
 use crate::{Pooler, StoreError, StoreOptions};
 
@@ -47,7 +45,7 @@ fn enough(pages: u64) -> u64 {
 /// Autovacuum takes care of tables that are too large for that: the rows that die within its minute are few beside
 /// theirs.
 pub(super) struct Vacuum {
-    connections: Connections<PgConnection>,
+    group: Group,
     pages: Arc<str>,
     vacuum: Arc<str>,
     /// The rows that this process made dead since the last vacuum.
@@ -60,22 +58,18 @@ pub(super) struct Vacuum {
 }
 
 impl Vacuum {
-    /// Answers nothing if only a pooler leads to the server: a vacuum cannot run in a transaction, so nothing would
-    /// limit its time.
-    pub(super) fn new(options: &StoreOptions, looked: Looked) -> Result<Option<Arc<Self>>, StoreError> {
+    /// Returns `None` if the only URL is that of a pooler in transaction mode. A vacuum can't run in a transaction, so it would
+    /// occupy one of the pooler's server connections without a timeout.
+    pub(super) fn new(options: &StoreOptions, sql: &Statements) -> Result<Option<Arc<Self>>, StoreError> {
         let Some(connector) = direct_connector(options)? else { return Ok(None) };
-        let adjust = |options: PgConnectOptions| options.application_name("outboxd vacuum");
-        // The direct URL leads another way to the server, which has to be checked by itself.
-        let looked = if options.pooler == Pooler::None { looked } else { Looked::default() };
-        let open = opener(connector, adjust, &settings(options, Purpose::Vacuum), looked);
+        let options = StoreOptions { pooler: Pooler::None, connections_max: 1, ..options.clone() };
         let way = Way::to_server(options.connection_age_max, std::time::Instant::now());
-        let sql = Statements::of(options);
-        Ok(Some(Self::over(Connections::new(open, way, 1, options.give_up_after()), &sql)))
+        Ok(Some(Self::over(Group::new(&options, connector, &way, Purpose::Vacuum), sql)))
     }
 
-    pub(super) fn over(connections: Connections<PgConnection>, sql: &Statements) -> Arc<Self> {
+    pub(super) fn over(group: Group, sql: &Statements) -> Arc<Self> {
         Arc::new(Vacuum {
-            connections,
+            group,
             pages: sql.vacuum_pages.clone(),
             vacuum: sql.vacuum.clone(),
             dead: AtomicU64::new(0),
@@ -122,18 +116,16 @@ impl Vacuum {
     /// count as well, so the next try is as far away.
     async fn look(&self) -> Result<(), StoreError> {
         let dead = self.dead.load(Relaxed);
-        let (pages, vacuum) = (AssertSqlSafe(self.pages.clone()), AssertSqlSafe(self.vacuum.clone()));
-        let looked = self.connections.run(move |connection| {
-            Box::pin(async move {
-                let pages = sqlx::query_as(pages).persistent(false).fetch_one(&mut *connection);
-                let (pages, allowed): (i64, bool) = pages.await?;
-                let enough = enough(pages.unsigned_abs());
-                if dead >= enough && allowed {
-                    sqlx::raw_sql(vacuum).execute(&mut *connection).await?;
-                }
-                Ok((enough, allowed))
-            })
-        });
+        let looked = async {
+            let pages = sqlx::query_as(AssertSqlSafe(self.pages.clone())).persistent(false);
+            let (pages, allowed): (i64, bool) =
+                self.group.run(|connection| Box::pin(pages.fetch_one(connection))).await?;
+            let enough = enough(pages.unsigned_abs());
+            if dead >= enough && allowed {
+                self.group.execute_alone(self.vacuum.clone()).await?;
+            }
+            Ok((enough, allowed))
+        };
         let looked = looked.await;
         if let Ok((enough, allowed)) = looked {
             self.enough.store(enough, Relaxed);

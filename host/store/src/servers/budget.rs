@@ -14,7 +14,7 @@ pub(crate) struct Budget {
     pub(super) slots: usize,
     queue: Mutex<Queue>,
     /// The connection for a task that holds one and briefly needs a second. In the queue, such tasks could deadlock.
-    pub(crate) spare: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) spare: tokio::sync::Mutex<()>,
     /// Databases that get no permit are only polled.
     pub(crate) listeners: Semaphore,
     /// Outboxes are opened and migrated a few at a time, so that a thousand new ones don't fill the queue.
@@ -43,7 +43,7 @@ impl Budget {
         Arc::new(Budget {
             slots,
             queue: Mutex::default(),
-            spare: Arc::default(),
+            spare: tokio::sync::Mutex::default(),
             listeners: Semaphore::new(listeners_max(slots)),
             opens: Semaphore::new(3),
             migrations: Semaphore::new(2),

@@ -31,6 +31,7 @@ use self::admission::Class;
 use self::budget::{Budget, Slot};
 use self::poll::Member;
 use self::pool::ServerPool;
+use crate::connections::Writable;
 use crate::connector::{Driver, server_name};
 use crate::{Migrated, Store, StoreError, StoreOptions, connect, mysql, postgres, sqlite};
 
@@ -72,7 +73,7 @@ pub struct Servers(Arc<Registry>);
 
 struct Registry {
     options: ServerOptions,
-    postgres: Live<ServerPool<PgConnection>>,
+    postgres: Live<ServerPool<crate::postgres::Session>>,
     mysql: Live<ServerPool<MySqlConnection>>,
     sqlite: Live<sqlite::Files>,
     databases: Live<Entry>,
@@ -268,13 +269,18 @@ impl Servers {
         databases.get(format!("{place:?} {manner:?}"), || {
             let database: Box<dyn SharedDatabase> = match connect::kind(&options.url)? {
                 DatabaseKind::Postgres => {
-                    let server = self.server(&self.0.postgres, &options.url)?;
-                    let direct = self.server(&self.0.postgres, options.listen_url.as_ref().unwrap_or(&options.url))?;
+                    let server = self.server::<PgConnection, _>(&self.0.postgres, &options.url)?;
+                    let direct = self.server::<PgConnection, _>(
+                        &self.0.postgres,
+                        options.listen_url.as_ref().unwrap_or(&options.url),
+                    )?;
                     Box::new(postgres::Shared::new(options, server, direct, *poll_interval)?)
                 }
-                DatabaseKind::MySql => {
-                    Box::new(mysql::Shared::new(options, self.server(&self.0.mysql, &options.url)?, *poll_interval)?)
-                }
+                DatabaseKind::MySql => Box::new(mysql::Shared::new(
+                    options,
+                    self.server::<MySqlConnection, _>(&self.0.mysql, &options.url)?,
+                    *poll_interval,
+                )?),
                 DatabaseKind::Sqlite => {
                     let files = self.0.sqlite.get(String::new(), || Ok(sqlite::Files::new(*poll_interval)))?;
                     Box::new(sqlite::Shared::new(options, files)?)
@@ -284,7 +290,11 @@ impl Servers {
         })
     }
 
-    fn server<C: Driver>(&self, all: &Live<ServerPool<C>>, url: &str) -> Result<Arc<ServerPool<C>>, StoreError> {
-        all.get(server_name::<C>(url)?, || Ok(ServerPool::new(self.0.options.connections_max)))
+    fn server<D: Driver, C: Writable>(
+        &self,
+        all: &Live<ServerPool<C>>,
+        url: &str,
+    ) -> Result<Arc<ServerPool<C>>, StoreError> {
+        all.get(server_name::<D>(url)?, || Ok(ServerPool::new(self.0.options.connections_max)))
     }
 }

@@ -17,7 +17,7 @@ use self::check::{Checks, Responses};
 use super::admission::{Class, Request};
 use super::budget::{Budget, Slot};
 use crate::StoreError;
-use crate::connections::{Opener, Writable, discard, hang_up, renew};
+use crate::connections::{Opener, Writable, discard, renew};
 use crate::job::{Job, Output};
 use crate::way::{Times, Way};
 
@@ -70,10 +70,6 @@ impl<C: Writable> ServerPool<C> {
         ServerPool { checks: None, ..ServerPool::new(connections_max) }
     }
 
-    pub(crate) fn budget(&self) -> &Budget {
-        &self.budget
-    }
-
     /// Closes idle connections until every slot in use can have a new one.
     fn make_room(&self) {
         let mut idle = self.idle.lock();
@@ -81,7 +77,7 @@ impl<C: Writable> ServerPool<C> {
             // Polls go round the databases, so the one that was polled last is needed last. Closing the oldest
             // connection would also let them push out those of busy databases.
             let index = idle.iter().rposition(|pooled| pooled.has_polled).unwrap_or(0);
-            hang_up(idle.remove(index).connection);
+            idle.remove(index).connection.hang_up();
         }
     }
 }
@@ -147,7 +143,7 @@ impl<C: Writable> DatabasePool<C> {
     /// Closes the idle connections.
     pub(crate) fn close(&self) {
         let mut idle = self.server.idle.lock();
-        idle.extract_if(.., |pooled| pooled.database == self.id).for_each(|pooled| hang_up(pooled.connection));
+        idle.extract_if(.., |pooled| pooled.database == self.id).for_each(|pooled| pooled.connection.hang_up());
     }
 
     /// Takes an idle connection, preferably one with these settings, and closes those that cannot be trusted.
@@ -155,7 +151,7 @@ impl<C: Writable> DatabasePool<C> {
         let mut idle = self.server.idle.lock();
         let is_ours = |pooled: &Pooled<C>| pooled.database == self.id;
         idle.extract_if(.., |pooled| is_ours(pooled) && !self.way.trusts(pooled.times, now))
-            .for_each(|pooled| hang_up(pooled.connection));
+            .for_each(|pooled| pooled.connection.hang_up());
         // A connection that changes its purpose has to plan other statements, and the poll's has a plan for every outbox.
         let (used, slots) = (idle.len() + self.server.budget.in_use(), self.server.budget.slots);
         let may_change = |pooled: &Pooled<C>| used > if pooled.has_polled { slots } else { slots / 2 };

@@ -16,16 +16,19 @@ use super::statements::names;
 use super::{Node, Shard};
 use crate::connections::Connections;
 use crate::job::{Job, Output};
+use crate::postgres::Session;
 use crate::{Pooler, StoreError, StoreOptions, UrlReader};
 
 /// Opens no connection yet.
-pub(crate) type Connect = Box<dyn Fn(&StoreOptions) -> Result<Connections<PgConnection>, StoreError> + Send + Sync>;
+pub(crate) type Connect = Box<dyn Fn(&StoreOptions) -> Result<Connections<Session>, StoreError> + Send + Sync>;
 
-type Pool = Arc<Connections<PgConnection>>;
+type Pool = Arc<Connections<Session>>;
 
 pub(crate) struct Guard {
-    /// Begins a transaction, locks the shard, and returns a row if another node has it.
+    /// Begins a transaction on a connection that isn't direct.
     begin: Arc<str>,
+    /// Locks the shard, and returns a row if another node has it.
+    lock: Arc<str>,
     options: StoreOptions,
     connect: Connect,
     /// Connections to the node that the shard has moved to. They are outside that server's budget.
@@ -41,13 +44,10 @@ enum Tried {
 }
 
 impl Guard {
-    /// `begin` starts a transaction at the isolation level read committed.
-    pub(crate) fn new(options: &StoreOptions, shard: &Shard, begin: &str, connect: Connect) -> Self {
-        // A move waits only for the WAL that is written, so it could miss a claim that committed asynchronously.
-        let lock = format!("set local synchronous_commit to default; select * from {{lock_shard}}({})", shard.id);
-        let begin = format!("{begin}; {}", names(&options.table).write_into(&lock)).into();
+    pub(crate) fn new(options: &StoreOptions, shard: &Shard, begin: Arc<str>, connect: Connect) -> Self {
         Guard {
             begin,
+            lock: names(&options.table).write_into(&format!("select * from {{lock_shard}}({})", shard.id)),
             options: options.clone(),
             connect,
             moved: Mutex::default(),
@@ -56,11 +56,7 @@ impl Guard {
     }
 
     /// Runs `work` as one transaction. `home` leads to the node where the shard was discovered.
-    pub(crate) async fn run(
-        &self,
-        home: &Connections<PgConnection>,
-        work: Job<PgConnection>,
-    ) -> Result<Output, StoreError> {
+    pub(crate) async fn run(&self, home: &Connections<Session>, work: Job<PgConnection>) -> Result<Output, StoreError> {
         let starts_at_home = self.starts_at_home.load(Relaxed);
         let moved = self.moved.lock().as_ref().filter(|_| !starts_at_home).map(|(_, connections)| connections.clone());
         let tried = self.try_on(moved.as_deref().unwrap_or(home), work).await;
@@ -87,14 +83,13 @@ impl Guard {
     }
 
     /// An error closes the connection, which ends the transaction too.
-    async fn try_on(
-        &self,
-        connections: &Connections<PgConnection>,
-        work: Job<PgConnection>,
-    ) -> Result<Tried, StoreError> {
+    async fn try_on(&self, connections: &Connections<Session>, work: Job<PgConnection>) -> Result<Tried, StoreError> {
         let begin = self.begin.clone();
+        let lock = self.lock.clone();
         connections
-            .run(move |connection| {
+            .run(move |session| {
+                let begin = format!("{}; {lock}", session.begin(&begin));
+                let connection = &mut session.connection;
                 Box::pin(async move {
                     let elsewhere = sqlx::raw_sql(AssertSqlSafe(begin)).fetch_all(&mut *connection).await?.pop();
                     let tried = match elsewhere {

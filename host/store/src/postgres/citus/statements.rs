@@ -11,7 +11,7 @@ use crate::statement::Names;
 use crate::table::literal;
 
 /// Each slot with its SQL on plain PostgreSQL and on a shard.
-const SLOTS: [(&str, &str, &str); 15] = [
+const SLOTS: [(&str, &str, &str); 16] = [
     // A key's row has the tenant of its messages, so that a split keeps them together.
     ("tenant", "", "tenant, "),
     ("and_tenant", "", ", tenant"),
@@ -29,6 +29,8 @@ const SLOTS: [(&str, &str, &str); 15] = [
     // find the earlier rows.
     ("audit_tenant", "", "coalesce((select tenant from {interventions} where id = $1 limit 1), {any_tenant}), "),
     ("tally_tenant", "", "(select coalesce((select tenant from {tallies} limit 1), {any_tenant})), "),
+    // A move waits only for the WAL that is written, so it could miss a claim that committed asynchronously.
+    ("without_flush", include_str!("../sql/without_flush.sql"), "true"),
     // Only Citus can write all copies of a reference table, and knows the privileges.
     ("control_everywhere", "{control}", "{distributed_control}"),
     ("distributed_literal", "{table_literal}", "{distributed_table_literal}"),

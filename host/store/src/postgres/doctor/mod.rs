@@ -6,21 +6,24 @@ mod probes;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use sqlx::postgres::{PgConnectOptions, PgConnection};
+use sqlx::postgres::PgConnectOptions;
 use sqlx::{AssertSqlSafe, Connection};
 use tokio::time::timeout;
 
 use super::Statements;
-use super::driver::{PgConnector, connector, direct_connector};
+use super::driver::{PgConnector, application_name, connector, direct_connector};
+use super::group::Group;
 use super::migrate::inspect;
 use super::objects::OBJECTS;
-use super::settings::{Purpose, settings};
+use super::session::Session;
+use super::settings::{self, Purpose};
 use super::{citus, notices, sequence, session};
-use crate::connector::Opened;
-use crate::doctor::{Finding, GRANTS, Verdict, clock, compared, shard_indexes};
+use crate::connections::Writable as _;
+use crate::doctor::{Finding, GRANTS, clock, compared, shard_indexes};
 use crate::from_row::from_row;
 use crate::objects::Kind;
 use crate::statement::Names;
+use crate::way::Way;
 use crate::{Pooler, SnapshotHolder, StoreError, StoreOptions};
 
 /// The longest time for each step of the examination.
@@ -71,8 +74,8 @@ enum Vacuums {
 
 pub(crate) async fn examine(options: &StoreOptions, snapshot_max: Duration) -> Vec<Finding> {
     let started = Instant::now();
-    let opening = crate::error::within(options.give_up_after(), async { connector(options)?.open().await });
-    let Opened { mut connection, server } = match opening.await {
+    let opening = async { Session::probe(&connector(options)?, application_name()).await };
+    let (mut session, server) = match crate::error::within(options.give_up_after(), opening).await {
         Ok(opened) => opened,
         Err(error) => {
             let advice = "start it, or correct the URL, its user and password, and pg_hba.conf";
@@ -80,29 +83,24 @@ pub(crate) async fn examine(options: &StoreOptions, snapshot_max: Duration) -> V
         }
     };
     let mut findings = Vec::new();
-    if let Err(error) = look(&mut connection, &server.options, options, snapshot_max, started, &mut findings).await {
+    if let Err(error) = look(&mut session, &server, options, snapshot_max, started, &mut findings).await {
         findings.push(Finding::fail("database", error.to_string(), "the remaining checks were skipped"));
     }
     // An error while closing changes nothing: all answers are there.
-    let _ = timeout(STEP_MAX, connection.close()).await;
+    let _ = timeout(STEP_MAX, session.connection.close()).await;
     findings
 }
 
 /// Asks on the connection that relays vacuum by: the URL past a pooler may name another role.
 async fn may_vacuum(direct: PgConnector, options: &StoreOptions, pages: Arc<str>) -> Result<Vacuums, StoreError> {
-    let mut direct = direct.open().await?.connection;
-    if options.shard.is_some() {
-        sqlx::raw_sql(AssertSqlSafe(session::set(&settings(options, Purpose::Vacuum)))).execute(&mut direct).await?;
-    }
-    let asked = sqlx::query_as(AssertSqlSafe(pages)).persistent(false).fetch_one(&mut direct);
-    let (_, allowed): (i64, bool) = asked.await?;
-    // An error while closing changes nothing: the answer is known.
-    let _ = direct.close().await;
+    let group = Group::new(options, direct, &Way::to_server(Duration::MAX, Instant::now()), Purpose::Vacuum);
+    let query = sqlx::query_as(AssertSqlSafe(pages));
+    let (_, allowed): (i64, bool) = group.run(|connection| Box::pin(query.fetch_one(connection))).await?;
     Ok(if allowed { Vacuums::Yes } else { Vacuums::NotAllowed })
 }
 
 async fn look(
-    connection: &mut PgConnection,
+    session: &mut Session,
     connect: &PgConnectOptions,
     options: &StoreOptions,
     snapshot_max: Duration,
@@ -111,12 +109,11 @@ async fn look(
 ) -> Result<(), StoreError> {
     let names = Names::postgres(&options.table);
     let sql = Statements::of(options);
-    let pooler = probes::pooler(connection, connect, options).await;
-    // Settings would change a session that several clients share.
-    if options.pooler == Pooler::None && pooler.verdict == Verdict::Ok {
-        let settings = session::set(&settings(options, Purpose::People));
-        within(async { Ok(sqlx::raw_sql(AssertSqlSafe(settings)).execute(&mut *connection).await?) }).await?;
+    let pooler = probes::pooler(session, connect, options).await;
+    if options.pooler == Pooler::None {
+        within(async { Ok(session.set_up(settings::set(options, Purpose::People)).await?) }).await?;
     }
+    let connection = &mut session.connection;
     let asked = SystemTime::now();
     let server: Server = match within(session::ask(connection, sql.doctor_server.clone())).await {
         Ok(Some(server)) => server,

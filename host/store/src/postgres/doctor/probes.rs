@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::super::driver::listen_connector;
-use super::super::session::shares_a_backend;
+use super::super::session::Session;
 use super::super::subscription::Subscription;
 use super::within;
 use crate::doctor::Finding;
@@ -17,24 +17,19 @@ use crate::{Notify, Pooler, StoreError, StoreOptions};
 /// The longest wait for a notification.
 const ARRIVES_WITHIN: Duration = Duration::from_secs(2);
 
-pub(super) async fn pooler(
-    connection: &mut PgConnection,
-    server: &PgConnectOptions,
-    options: &StoreOptions,
-) -> Finding {
+pub(super) async fn pooler(session: &mut Session, server: &PgConnectOptions, options: &StoreOptions) -> Finding {
     const CHECK: &str = "pooler";
-    let asked = within(async { Ok(shares_a_backend(connection, server).await?) });
-    let shared = match asked.await {
-        Ok(shared) => shared,
+    let is_shared = match within(session.is_shared(server)).await {
+        Ok(is_shared) => is_shared,
         Err(error) => return Finding::warn(CHECK, format!("could not check for a pooler: {error}"), "try again"),
     };
-    match (shared, options.pooler) {
+    match (is_shared, options.pooler) {
         (true, _) if !within(begins(server)).await.unwrap_or(true) => Finding::fail(
             CHECK,
             "the URL points to a pooler in statement mode, which allows no transactions",
             "switch the pooler to transaction mode, or connect directly to the server",
         ),
-        (true, Pooler::None) => Finding::fail(
+        (true, Pooler::None) => Finding::warn(
             CHECK,
             "the URL points to a pooler in transaction mode",
             "set pooler = \"transaction\", and listen_database to a URL that connects directly to the server",
@@ -47,7 +42,8 @@ pub(super) async fn pooler(
             )
         }
         (true, Pooler::Transaction) => Finding::ok(CHECK, "in transaction mode, as configured"),
-        (false, Pooler::None) => Finding::ok(CHECK, "none, or one in session mode"),
+        (false, _) if !session.is_direct => Finding::ok(CHECK, "in session mode; a direct connection would be faster"),
+        (false, Pooler::None) => Finding::ok(CHECK, "none"),
         (false, Pooler::Transaction) => Finding::ok(CHECK, "none was seen; pooler = \"none\" would save round trips"),
     }
 }
@@ -73,9 +69,8 @@ pub(super) async fn listener(connection: &mut PgConnection, options: &StoreOptio
     if options.notify == Notify::PollOnly {
         return Finding::ok(CHECK, "relay.notify is off: relays poll for messages");
     }
-    match crate::error::within(options.give_up_after() + ARRIVES_WITHIN, notification_arrives(connection, options))
-        .await
-    {
+    let arrives = async { Ok(options.listens() && notification_arrives(connection, options).await?) };
+    match crate::error::within(options.give_up_after() + ARRIVES_WITHIN, arrives).await {
         Ok(true) => Finding::ok(CHECK, format!("a notification arrives; {relays}")),
         Ok(false) | Err(_) => Finding::warn(
             CHECK,

@@ -7,7 +7,7 @@ update only {table} as m
 {lease},
     -- All rows share one lease ID: random bits for each row would take a tenth of the claim.
     lease_id = (select gen_random_uuid())
-where m.ctid = any (array(
+where {without_flush} and m.ctid = any (array(
     select due.place
     from (
         select

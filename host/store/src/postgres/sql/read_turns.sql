@@ -147,3 +147,4 @@ select
     joined.is_due,
     joined.is_first
 from joined
+where {without_flush}

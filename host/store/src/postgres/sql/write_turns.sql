@@ -107,4 +107,6 @@ removed_keys as (
     delete from {keys} as k
     where k.ctid = any (array(select l.place from locked as l where l.is_over))
 )
-select count(*) from outcome as l where l.has_moved or l.is_paused or l.given = '{}' and l.held = '{}'
+select count(*)
+from outcome as l
+where {without_flush} and (l.has_moved or l.is_paused or l.given = '{}' and l.held = '{}')

@@ -120,3 +120,18 @@ fn a_plugin_that_is_refused_is_told_wherever_people_look() {
         doctor.stdout
     );
 }
+
+#[test]
+fn a_relay_survives_a_compile_cache_that_is_overwritten_in_place() {
+    let stage = Stage::any();
+    let cache = stage.path().join("cache");
+    stage.install_verbs("");
+    let relay = stage.relay_in(&[("OUTBOXD_CACHE", cache.to_str().unwrap())]);
+    relay.wait_for_log("serves verbs");
+
+    let mut truncate = std::process::Command::new("find");
+    let emptied = truncate.arg(&cache).args(["-name", "*.cwasm", "-print", "-exec", "truncate", "-s0", "{}", "+"]);
+    assert!(!emptied.output().unwrap().stdout.is_empty());
+
+    stage.wait_until(&stage.publish("verbs", r#"{"do": "succeed"}"#), "delivered");
+}

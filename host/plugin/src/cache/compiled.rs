@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::hash::{Hash, Hasher};
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
@@ -15,7 +15,7 @@ use tracing::{debug, info, warn};
 use wasmtime::Engine;
 use wasmtime::component::Component;
 
-use super::{Cache, write_atomically};
+use super::{Cache, create_private, temporary_path, write_atomically};
 use crate::compile::error_chain;
 use crate::rejection::Rejection;
 
@@ -77,7 +77,7 @@ impl Cache {
         });
         self.evict();
         let loaded = cached.map_or_else(|| load_authentic(engine, Authentic::Bytes(&artefact)), Ok);
-        loaded.map_err(|error| format!("it needs more than this host provides: {}", error_chain(&error)).into())
+        loaded.map_err(|error| format!("it needs more than this host provides: {error}").into())
     }
 
     fn load_if_usable(&self, engine: &Engine, path: &Path) -> Option<Component> {
@@ -89,37 +89,48 @@ impl Cache {
         self.load(engine, path).inspect_err(log).ok()
     }
 
-    /// Maps the file, so that only the code that runs takes memory. A `noexec` mount forbids that, so it is then copied.
+    /// Maps a private copy of the file, so that only the code that runs takes memory, and restoring the cache can't change it.
+    /// On a full disk or a `noexec` mount, it reads the file into memory instead.
     fn load(&self, engine: &Engine, path: &Path) -> io::Result<Component> {
         let expected = fs::read(path.with_extension("mac"))?;
         let verify =
             |mac: Hmac<Sha256>| mac.verify_slice(&expected).map_err(|_| io::Error::other("its HMAC does not match"));
-        verify(self.mac_of_file(path)?)?;
+        let copy = temporary_path(path);
+        let mapped = self
+            .copy_with_mac(path, &copy)
+            .and_then(verify)
+            .and_then(|()| load_authentic(engine, Authentic::File(&copy)));
+        fs::remove_file(&copy).ok();
+        let component = mapped.or_else(|_| {
+            let bytes = fs::read(path)?;
+            verify(self.mac(path).chain_update(&bytes))?;
+            load_authentic(engine, Authentic::Bytes(&bytes))
+        })?;
         // The modification time records the last use, which eviction goes by.
         fs::File::open(path).and_then(|file| file.set_modified(SystemTime::now())).ok();
         debug!("compiled plugin {path:?} loaded");
-        load_authentic(engine, Authentic::File(path)).or_else(|_| {
-            let bytes = fs::read(path)?;
-            verify(self.mac(path).chain_update(&bytes))?;
-            load_authentic(engine, Authentic::Bytes(&bytes)).map_err(|error| io::Error::other(error_chain(&error)))
-        })
+        Ok(component)
     }
 
     fn keep(&self, path: &Path, artefact: &[u8]) -> io::Result<()> {
-        // Never write in place: another process may be running code that is mapped from this file.
+        // Never write in place: another process may be reading this file.
         write_atomically(path, artefact)?;
         write_atomically(&path.with_extension("mac"), &self.mac(path).chain_update(artefact).finalize().into_bytes())
     }
 
-    /// Reads in chunks, since the file is mapped afterwards and needs no second copy in memory.
-    fn mac_of_file(&self, path: &Path) -> io::Result<Hmac<Sha256>> {
-        let (mut file, mut mac) = (fs::File::open(path)?, self.mac(path));
+    /// Copies the file in chunks, and returns the HMAC of what it wrote.
+    fn copy_with_mac(&self, path: &Path, to: &Path) -> io::Result<Hmac<Sha256>> {
+        let mut file = fs::File::open(path)?;
+        let mut copy = create_private(to)?;
+        let mut mac = self.mac(path);
         let mut piece = vec![0; 256 << 10];
         loop {
-            match file.read(&mut piece)? {
-                0 => return Ok(mac),
-                read => mac.update(&piece[..read]),
+            let read = file.read(&mut piece)?;
+            if read == 0 {
+                return Ok(mac);
             }
+            mac.update(&piece[..read]);
+            copy.write_all(&piece[..read])?;
         }
     }
 }
@@ -131,16 +142,17 @@ enum Authentic<'a> {
 }
 
 #[allow(unsafe_code)]
-fn load_authentic(engine: &Engine, artefact: Authentic) -> wasmtime::Result<Component> {
+fn load_authentic(engine: &Engine, artefact: Authentic) -> io::Result<Component> {
     // SAFETY: this binary produced the artefact with `precompile_component`. If it was stored, that was in a folder that
-    // only this user can access, and its HMAC has been verified over its whole content with a key from that folder. A file
-    // is never written in place, so the mapping does not change. wasmtime checks that its version and settings match.
-    unsafe {
+    // only this user can access, and its HMAC has been verified over its whole content with a key from that folder. A mapped
+    // file is a private copy that is unlinked at once, so it does not change. wasmtime checks that its version and settings match.
+    let loaded = unsafe {
         match artefact {
             Authentic::File(path) => Component::deserialize_file(engine, path),
             Authentic::Bytes(bytes) => Component::deserialize(engine, bytes),
         }
-    }
+    };
+    loaded.map_err(|error| io::Error::other(error_chain(&error)))
 }
 
 /// Returns the cache key: the content, the engine's settings, and the full wasmtime version. The engine itself checks

@@ -145,14 +145,22 @@ fn key(path: &Path) -> io::Result<[u8; 32]> {
 }
 
 fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary_path = path.with_extension(format!("new-{}-{:x}", std::process::id(), fastrand::u64(..)));
+    let temporary_path = temporary_path(path);
     write_new(&temporary_path, bytes).and_then(|()| fs::rename(&temporary_path, path)).inspect_err(|_| {
         fs::remove_file(&temporary_path).ok();
     })
 }
 
+fn temporary_path(path: &Path) -> PathBuf {
+    path.with_extension(format!("new-{}-{:x}", std::process::id(), fastrand::u64(..)))
+}
+
+fn create_private(path: &Path) -> io::Result<fs::File> {
+    fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)
+}
+
 fn write_new(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+    let mut file = create_private(path)?;
     file.write_all(bytes)?;
     file.sync_all()
 }

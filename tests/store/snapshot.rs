@@ -125,3 +125,21 @@ async fn a_replication_slot_that_holds_vacuum_back_is_named_with_its_age() {
 
     assert!(holder.holder.starts_with("the replication slot 'replica'") && holder.age_s >= Some(3600.0), "{holder:?}");
 }
+
+/// A trigger that sleeps stands in for the dead index entries that make a poll slow.
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_sweep_that_outlasts_the_timeout_gets_more_time() {
+    let store = TestStore::postgres().await;
+    store.publish_one(crate::backend::draft("orders")).await;
+    let slow = "create function slow() returns trigger language plpgsql as $$ begin perform pg_sleep(0.5); return null; end $$;
+        create trigger slow before delete on outbox_control for each statement execute function slow()";
+    store.execute(slow).await.unwrap();
+    let store = store.reconnect(|options| options.statement_timeout = std::time::Duration::from_millis(400)).await;
+
+    let first = store.outbox.due_topics().await;
+    let second = store.outbox.due_topics().await;
+
+    assert!(first.unwrap_err().to_string().contains("57014"));
+    assert_eq!(second.unwrap().topics[0].topic, "orders");
+}

@@ -24,6 +24,9 @@ pub const SWEEP_EVERY_MAX: Duration = Duration::from_secs(30);
 /// A sweep that takes this long holds up claims, so planned polls wait this much longer for another task to run the next one.
 const SLOW_SWEEP: Duration = Duration::from_millis(300);
 const BACKGROUND_GRACE: Duration = Duration::from_secs(15);
+/// After a poll has timed out, sweeps get this multiple of the timeout. Without one that succeeds, no topic gets a bound.
+#[doc(hidden)]
+pub const LONG_SWEEP_FACTOR: u32 = 30;
 /// Bounds are used only if they save this much.
 const WORTHWHILE: Duration = Duration::from_millis(2);
 /// An outbox leaves the shared poll if bounds save it this much.
@@ -57,16 +60,23 @@ enum Depth {
 #[derive(Clone, Debug)]
 pub struct Poll {
     depth: Depth,
+    is_long: bool,
     pub starts: Starts,
 }
 
 impl Poll {
     pub fn sweep() -> Poll {
-        Poll { depth: Depth::Sweep, starts: Starts::default() }
+        Poll { depth: Depth::Sweep, is_long: false, starts: Starts::default() }
     }
 
     pub fn is_sweep(&self) -> bool {
         self.depth == Depth::Sweep
+    }
+
+    /// Whether it needs [`LONG_SWEEP_FACTOR`] times the usual timeout.
+    #[doc(hidden)]
+    pub fn is_long(&self) -> bool {
+        self.is_long
     }
 }
 
@@ -89,6 +99,8 @@ pub struct DueBounds {
     sweeps: [Duration; 3],
     near_polls: [Duration; 2],
     swept_at: Option<Instant>,
+    /// How long a poll took to time out, unless a much quicker sweep has followed.
+    timeout: Option<Duration>,
     /// When a task that doesn't claim last started a sweep.
     background_sweep_at: Option<Instant>,
     far_at: Option<Instant>,
@@ -111,10 +123,10 @@ impl DueBounds {
     pub fn plan(&self, now: Instant) -> Poll {
         let saved = self.saved();
         let is_swept_in_background = saved >= SLOW_SWEEP
-            && self.background_sweep_at.is_some_and(|at| now < at + SWEEP_EVERY_MAX + BACKGROUND_GRACE);
+            && self.background_sweep_at.is_some_and(|at| now < at + saved + SWEEP_EVERY_MAX + BACKGROUND_GRACE);
         let is_time = self.swept_at.is_none_or(|at| now >= at + (SPACING * saved).min(SWEEP_EVERY_MAX));
         if is_time && !is_swept_in_background {
-            return Poll::sweep();
+            return self.sweep();
         }
         self.poll_at(if self.far_at.is_none_or(|at| now >= at) { Depth::Far } else { Depth::Near })
     }
@@ -122,7 +134,19 @@ impl DueBounds {
     /// Returns a sweep that runs beside the claims. While these keep coming, no slow sweep is planned, even if they time out.
     pub fn background_sweep(&mut self, now: Instant) -> Poll {
         self.background_sweep_at = Some(now);
-        Poll::sweep()
+        self.sweep()
+    }
+
+    fn sweep(&self) -> Poll {
+        Poll { is_long: self.timeout.is_some(), ..Poll::sweep() }
+    }
+
+    /// Notes that the server ended a poll `after` this time.
+    #[doc(hidden)]
+    pub fn timed_out(&mut self, poll: &Poll, after: Duration) {
+        if !poll.is_long {
+            self.timeout = Some(after);
+        }
     }
 
     /// Returns a poll for a caller that doesn't claim. It may miss late commits, which [`DueBounds::plan`] finds.
@@ -132,11 +156,11 @@ impl DueBounds {
 
     fn poll_at(&self, depth: Depth) -> Poll {
         if self.saved() < WORTHWHILE || self.bounded().next().is_none() {
-            return Poll::sweep();
+            return self.sweep();
         }
         let start = |topic: &Topic| topic.start.min(at(topic.seen_us[depth as usize] - LOOK_BACK_US[depth as usize]));
         let starts = self.bounded().map(|(name, topic)| (name.clone(), start(topic).max(Starts::FIRST)));
-        Poll { depth, starts: Starts(starts.collect()) }
+        Poll { depth, is_long: false, starts: Starts(starts.collect()) }
     }
 
     pub fn polled(&mut self, poll: &Poll, Polled { oldest, now_us, began, took }: Polled<'_>) {
@@ -150,6 +174,9 @@ impl DueBounds {
                 self.near_polls = self.near_polls.map(|took| took - took / 16);
             }
         }
+        if poll.is_long {
+            self.swept_after_timeout(oldest, began, took);
+        }
         self.count_moved(oldest);
         for (name, topic) in &mut self.topics {
             // Another poll may have found an older message meanwhile.
@@ -162,6 +189,16 @@ impl DueBounds {
             let next = Position { id: MessageId(Uuid::from_u128(found.id.0.as_u128().saturating_add(1))), ..found };
             topic.start = if is_skipped { next } else { found };
             topic.seen_us.iter_mut().take(poll.depth as usize + 1).for_each(|seen| *seen = now_us);
+        }
+    }
+
+    /// If the sweep confirms the timeout, bounds apply at once. A claim without them would time out too.
+    fn swept_after_timeout(&mut self, oldest: &Starts, began: Instant, took: Duration) {
+        self.timeout = self.timeout.filter(|timeout| took >= *timeout / 2);
+        if self.timeout.is_some() {
+            self.sweeps.fill(took);
+            self.background_sweep_at = Some(began);
+            oldest.0.keys().for_each(|name| self.claimed(name, BOUNDED_FROM, false));
         }
     }
 

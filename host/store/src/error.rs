@@ -37,6 +37,11 @@ impl StoreError {
         ["(42501)", "(1142)", "(1143)"].iter().any(|code| self.reason().ends_with(code))
     }
 
+    /// Whether the server ended the statement at its timeout, by the codes of PostgreSQL, MariaDB and MySQL.
+    pub(crate) fn is_statement_timeout(&self) -> bool {
+        ["(57014)", "(1969)", "(3024)"].iter().any(|code| self.reason().ends_with(code))
+    }
+
     /// The error of a statement that did not answer in time.
     pub(crate) fn late(after: Duration) -> Self {
         StoreError::Unavailable(format!("no response within {:.1} s; the connection was closed", after.as_secs_f64()))

@@ -115,6 +115,12 @@ pub enum SqliteSynchronous {
 }
 
 impl StoreOptions {
+    /// The options of the one connection for sweeps that outlast the usual timeout.
+    pub(crate) fn for_long_sweeps(&self) -> StoreOptions {
+        let statement_timeout = self.statement_timeout.saturating_mul(outboxd_core::due_bounds::LONG_SWEEP_FACTOR);
+        StoreOptions { statement_timeout, connections_max: 1, ..self.clone() }
+    }
+
     /// Whether a relay on PostgreSQL tries to listen for notifications.
     pub(crate) fn listens(&self) -> bool {
         self.notify == Notify::Listen && (self.pooler == Pooler::None || self.listen_url.is_some())

@@ -35,7 +35,11 @@ pub(crate) async fn run(
     statement: impl Future<Output = Result<Vec<OldestRow>, StoreError>>,
 ) -> Result<Vec<(Vec<u8>, i64)>, StoreError> {
     let began = Instant::now();
-    let rows = statement.await?;
+    let rows = statement.await.inspect_err(|error| {
+        if error.is_statement_timeout() {
+            bounds.lock().timed_out(poll, began.elapsed());
+        }
+    })?;
     let (took, now_us) = (began.elapsed(), rows.first().map_or(0, |row| row.now_us));
     let (mut oldest, mut topics) = (Starts::default(), BTreeMap::new());
     for OldestRow { topic, due_us, id, is_paused, .. } in rows {
@@ -56,22 +60,30 @@ pub(crate) async fn run(
     Ok(topics.into_iter().map(|(topic, due_us)| (topic, due_us.div_euclid(1000))).collect())
 }
 
-pub(crate) fn plan(bounds: &Mutex<DueBounds>) -> Poll {
-    bounds.lock().plan(Instant::now().into_std())
+pub(crate) async fn plan(state: &ClaimState, records: &impl OutboxRecords) -> Poll {
+    let poll = state.bounds.lock().plan(Instant::now().into_std());
+    if poll.is_long() {
+        read_rollups_once(state, records).await;
+    }
+    poll
 }
 
-/// Returns the poll for a scan. The first full scan also reads the rollups.
+/// Returns the poll for a scan.
 pub(crate) async fn prepare_scan(state: &ClaimState, records: &impl OutboxRecords, scan: Scan) -> Poll {
     match scan {
         Scan::Full => {
-            let read = state.rollups_read.get_or_try_init(|| count_earlier_claims(&state.bounds, records));
-            // Polls are correct without the rollups.
-            if let Err(error) = read.await {
-                debug!("cannot read which topics were busy, so the next scan tries again: {error}");
-            }
+            read_rollups_once(state, records).await;
             state.bounds.lock().background_sweep(Instant::now().into_std())
         }
         Scan::Quick => state.bounds.lock().cheapest(),
+    }
+}
+
+async fn read_rollups_once(state: &ClaimState, records: &impl OutboxRecords) {
+    let read = state.rollups_read.get_or_try_init(|| count_earlier_claims(&state.bounds, records));
+    // Polls are correct without the rollups.
+    if let Err(error) = read.await {
+        debug!("cannot read which topics were busy, so the next scan tries again: {error}");
     }
 }
 

@@ -36,6 +36,7 @@ pub(crate) struct MySql {
     pub(super) table: String,
     pub(super) endpoints_table: String,
     pub(super) claims: Arc<Group>,
+    pub(super) long_sweeps: Group,
     pub(super) settles: Group,
     pub(super) checkpoints: Group,
     pub(super) people: Group,
@@ -75,6 +76,7 @@ impl MySql {
         };
         MySql {
             claims: Arc::new(group(options, Class::Claim)),
+            long_sweeps: group(&options.for_long_sweeps(), Class::Slow),
             settles: group(&settles, Class::Settle),
             checkpoints: group(options, Class::Checkpoint),
             table: options.table.in_mysql(options.table.table()),

@@ -32,7 +32,7 @@ const ENTRIES_MAX: usize = 100;
 #[async_trait]
 impl DeliveryStore for MySql {
     async fn due_topics(&self) -> Result<Due, StoreError> {
-        let poll = polling::plan(&self.claim_state.bounds);
+        let poll = polling::plan(&self.claim_state, self).await;
         Ok(self.poll(&poll).await?.into_iter().collect())
     }
 
@@ -179,7 +179,8 @@ impl MySql {
         };
         // An idle relay only reads, so nothing else would make it leave a primary that was demoted.
         let due = fill!("?1; ?2", fill!(self.sql.require_writable), fill!(self.sql.due_topics, is_unbounded, bounded));
-        let topics = polling::run(&self.claim_state.bounds, poll, self.claims.rows(due)).await?;
+        let group = if poll.is_long() { &self.long_sweeps } else { &*self.claims };
+        let topics = polling::run(&self.claim_state.bounds, poll, group.rows(due)).await?;
         let dead_letter =
             |topic: Vec<u8>| self.claims.change(fill!(self.sql.invalid_topic, topic, invalid_topics::ERROR));
         Ok(without_invalid(topics, &self.refusals, dead_letter).await)

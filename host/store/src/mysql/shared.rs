@@ -62,7 +62,8 @@ impl Shared {
 
 fn group(pool: &Pool, options: &StoreOptions, sql: &Arc<Statements>, outbox: u64, class: Class) -> Group {
     let settings = settings(sql, options.statement_timeout, options.lock_timeout).to_string();
-    let borrower = Borrower::new(pool, outbox, class, settings.into(), options.connections_max);
+    let borrower =
+        Borrower::new(pool, outbox, class, settings.into(), options.connections_max, options.give_up_after());
     Group::over(Connections::Shared(borrower), options, sql)
 }
 

@@ -24,6 +24,7 @@ use crate::{OnDelivered, StoreError, StoreOptions};
 pub(crate) struct Postgres {
     pub(crate) sql: Statements,
     pub(crate) claims: Group,
+    pub(crate) long_sweeps: Group,
     pub(crate) settles: Group,
     pub(crate) checkpoints: Group,
     pub(crate) people: Group,
@@ -57,21 +58,26 @@ impl Postgres {
         let listener = options.listens().then(|| Listener::start(options, signal.clone())).transpose()?;
         let connector = connector(options)?;
         let way = Way::to_server(options.connection_age_max, Instant::now());
-        let group = |purpose| Group::new(options, connector.clone(), &way, purpose);
+        let group = |options: &StoreOptions, purpose| Group::new(options, connector.clone(), &way, purpose);
         let sql = Statements::of(options);
         let vacuum = Vacuum::new(options, &sql)?;
         Ok(Self::assemble(options, Parts { sql, signal, listener, member: None, vacuum }, group))
     }
 
-    pub(super) fn assemble(options: &StoreOptions, parts: Parts, group: impl Fn(Purpose) -> Group) -> Self {
+    pub(super) fn assemble(
+        options: &StoreOptions,
+        parts: Parts,
+        group: impl Fn(&StoreOptions, Purpose) -> Group,
+    ) -> Self {
         let Parts { sql, signal, listener, member, vacuum } = parts;
-        let group = |purpose| group(purpose).guarded(options, purpose);
+        let group = |options: &StoreOptions, purpose| group(options, purpose).guarded(options, purpose);
         Postgres {
             sql,
-            claims: group(Purpose::Claims),
-            settles: group(Purpose::Settles),
-            checkpoints: group(Purpose::Checkpoints),
-            people: group(Purpose::People),
+            claims: group(options, Purpose::Claims),
+            long_sweeps: group(&options.for_long_sweeps(), Purpose::Claims),
+            settles: group(options, Purpose::Settles),
+            checkpoints: group(options, Purpose::Checkpoints),
+            people: group(options, Purpose::People),
             payload_max: i64::try_from(options.payload_max).unwrap_or(i64::MAX),
             on_delivered: options.on_delivered,
             signal,

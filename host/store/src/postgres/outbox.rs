@@ -27,7 +27,7 @@ use crate::{ClaimTerms, Due, OnDelivered, SleeperPage, StoreError, Wake};
 #[async_trait]
 impl DeliveryStore for Postgres {
     async fn due_topics(&self) -> Result<Due, StoreError> {
-        let poll = polling::plan(&self.claim_state.bounds);
+        let poll = polling::plan(&self.claim_state, self).await;
         Ok(self.poll(&poll).await?.into_iter().collect())
     }
 
@@ -222,7 +222,8 @@ impl Postgres {
         let (topics, due_us, ids) = start_columns(poll.starts.0.keys(), &poll.starts);
         let query = sqlx::query_as(AssertSqlSafe(self.sql.due_topics.clone()));
         let query = query.bind(topics).bind(due_us).bind(ids);
-        let rows = self.claims.run(move |connection| Box::pin(query.fetch_all(connection)));
+        let group = if poll.is_long() { &self.long_sweeps } else { &self.claims };
+        let rows = group.run(move |connection| Box::pin(query.fetch_all(connection)));
         let topics = polling::run(&self.claim_state.bounds, poll, rows).await?;
         Ok(topics.into_iter().map(|(topic, due_ms)| (due_ms, String::from_utf8_lossy(&topic).into())).collect())
     }

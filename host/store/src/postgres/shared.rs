@@ -96,7 +96,14 @@ fn borrow(pool: &Pool, options: &StoreOptions, outbox: u64, purpose: Purpose) ->
         Purpose::Vacuum => Class::Slow,
     };
     let settings = if options.pooler == Pooler::None { switch_to(options, purpose) } else { "".into() };
-    Connections::Shared(Borrower::new(pool, outbox, class, settings, purpose.connections_max(options)))
+    Connections::Shared(Borrower::new(
+        pool,
+        outbox,
+        class,
+        settings,
+        purpose.connections_max(options),
+        options.give_up_after(),
+    ))
 }
 
 #[async_trait]
@@ -113,7 +120,7 @@ impl SharedDatabase for Shared {
             member: Some(member),
             sql,
         };
-        let store = Postgres::assemble(options, parts, |purpose| group(&self.pool, options, id, purpose));
+        let store = Postgres::assemble(options, parts, |options, purpose| group(&self.pool, options, id, purpose));
         Ok(Store::over(Arc::new(store)))
     }
 

@@ -217,6 +217,8 @@ pub(crate) struct Borrower<C: Writable> {
     /// The statements that set a session up for this purpose, whichever it had before. Empty if there are none.
     settings: Arc<str>,
     permits: Arc<Semaphore>,
+    /// The longest wait for a statement.
+    give_up_after: Duration,
     was_slow: AtomicBool,
 }
 
@@ -227,12 +229,14 @@ impl<C: Writable> Borrower<C> {
         class: Class,
         settings: Arc<str>,
         connections_max: usize,
+        give_up_after: Duration,
     ) -> Arc<Self> {
         Arc::new(Borrower {
             pool: pool.clone(),
             request: Request { class, database: pool.id, outbox },
             settings,
             permits: Arc::new(Semaphore::new(connections_max.max(1))),
+            give_up_after,
             was_slow: AtomicBool::new(false),
         })
     }
@@ -291,7 +295,7 @@ impl<C: Writable> Borrower<C> {
     }
 
     async fn run_now(&self, work: Job<C>, checked: Option<Pooled<C>>, now: Instant) -> Result<Output, StoreError> {
-        let (pool, deadline) = (&self.pool, now + self.pool.give_up_after);
+        let pool = &self.pool;
         let mut pooled = match checked.or_else(|| pool.take(&self.settings, now)) {
             Some(idle) => {
                 if pool.way.starts_renewal(now) {
@@ -299,7 +303,7 @@ impl<C: Writable> Borrower<C> {
                 }
                 idle
             }
-            None => pool.connect(deadline).await?,
+            None => pool.connect(now + pool.give_up_after).await?,
         };
         let settings = (pooled.settings != self.settings).then(|| self.settings.clone());
         let connection = &mut pooled.connection;
@@ -309,7 +313,7 @@ impl<C: Writable> Borrower<C> {
             }
             work(connection).await
         };
-        let ended = timeout_at(deadline.into(), statement).await;
+        let ended = timeout_at((now + self.give_up_after).into(), statement).await;
         match ended {
             Ok(Ok(done)) => {
                 pooled.settings = self.settings.clone();
@@ -323,7 +327,7 @@ impl<C: Writable> Borrower<C> {
             }
             Err(_) => {
                 pool.missed(now);
-                Err(StoreError::late(pool.give_up_after))
+                Err(StoreError::late(self.give_up_after))
             }
         }
     }

@@ -69,7 +69,8 @@ impl SharedDatabase for Shared {
     fn store(&self, options: &StoreOptions, member: Arc<Member>) -> Result<Store, StoreError> {
         self.files.poller.add(&member, Arc::new(Mutex::new(Changes::of(&self.path))));
         let id = new_id();
-        let connection = |class| Connections::Shared(Borrower::new(&self.pool, id, class, "".into(), 1));
+        let connection =
+            |class| Connections::Shared(Borrower::new(&self.pool, id, class, "".into(), 1, options.give_up_after()));
         Ok(Store::over(Arc::new(Sqlite::assemble(options, &self.path, Some(member), connection)?)))
     }
 

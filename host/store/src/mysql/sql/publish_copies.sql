@@ -1,4 +1,5 @@
--- Copies locked messages. A copy is skipped if an earlier one still has its dedup key. It follows free_dedup_keys.sql.
+-- Copies locked messages. A copy is skipped if an earlier one still has its dedup key. It follows free_dedup_keys.sql, and
+-- looks keys up in the same way.
 --   ?1 the new copies, as a union of new_copy.sql
 --   ?2 copy_dedup_key.sql
 insert into {table} (topic, `key`, payload, headers, dedup_key, created_at, expires_at)
@@ -12,5 +13,5 @@ select
     o.expires_at
 from (?1) as n
 straight_join {table} as o force index (primary) on o.id = n.original_id
-left join {table} as e force index (dedup) on e.dedup_key = ?2 and e.topic = n.topic
+left join {table} as e force index (dedup) on o.dedup_key is not null and e.dedup_key = coalesce(?2, '') and e.topic = n.topic
 where e.id is null

@@ -10,7 +10,8 @@ const ENDPOINT_DEFAULT: &str = "http://localhost:4318";
 /// Returns the collector's URL, or `None` if no spans are exported.
 pub(crate) fn collector(reader: &Reader, environment: &Environment) -> Option<String> {
     let variable = |name| environment.get(name).filter(|value| !value.is_empty());
-    let is_disabled = variable("OTEL_SDK_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    let is_set_to = |name, word: &str| variable(name).is_some_and(|value| value.trim().eq_ignore_ascii_case(word));
+    let is_disabled = is_set_to("OTEL_SDK_DISABLED", "true") || is_set_to("OTEL_TRACES_EXPORTER", "none");
     let (source, address) = if reader.is_string("traces") {
         (String::new(), reader.string("traces")?)
     } else if reader.bool("traces")? && !is_disabled {
@@ -58,6 +59,8 @@ mod tests {
             ("traces = true", &[general, own], Some(own.1)),
             ("traces = 'http://file'", &[general, ("OTEL_SDK_DISABLED", "false")], Some("http://file")),
             ("traces = 'http://file'", &[("OTEL_SDK_DISABLED", "TRUE")], None),
+            ("traces = true", &[general, ("OTEL_TRACES_EXPORTER", "none")], None),
+            ("traces = true", &[general, ("OTEL_TRACES_EXPORTER", "otlp")], Some(general.1)),
         ] {
             let environment = variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
 

@@ -119,8 +119,21 @@ impl Delivery {
 #[cfg(feature = "otel")]
 fn start_traces(config: &Config) -> Result<Option<Traces>, String> {
     let Some(collector) = &config.traces else { return Ok(None) };
+    warn_unless("otlp", &["OTEL_TRACES_EXPORTER"]);
+    warn_unless("http/protobuf", &["OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"]);
     let config = outboxd_egress::client_config(&config.roots)?;
     Traces::start_with_tls(collector, CollectorTls { config, describe: outboxd_egress::describe_tls_error }).map(Some)
+}
+
+/// Warns if the first of these variables that is set asks for something other than `supported`.
+#[cfg(feature = "otel")]
+fn warn_unless(supported: &str, variables: &[&str]) {
+    let value = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+    if let Some((name, value)) = variables.iter().find_map(|name| Some((name, value(name)?)))
+        && !value.trim().eq_ignore_ascii_case(supported)
+    {
+        warn!("ignoring {name}={value:?}: outboxd exports traces only as {supported:?}");
+    }
 }
 
 /// A database that does not answer refuses no plugin: a missing right then fails the attempts that need it.

@@ -36,8 +36,8 @@ where a.attname = 'id' and used.refobjid in (
     or a.attname = 'seq' and used.refobjid not in (o.seq, o.messages)
 union all
 select
-    format('%s has no %s (%s)', needed.owner, needed.kind, array_to_string(needed.columns, ', ')),
-    format('alter table %s add %s (%s)', needed.owner, needed.kind, array_to_string(needed.columns, ', '))
+    concat(format('%s has no %s (%s)', needed.owner, needed.kind, array_to_string(needed.columns, ', ')), nullable.found),
+    concat(nullable.fix, format('alter table %s add %s (%s)', needed.owner, needed.kind, array_to_string(needed.columns, ', ')))
 from own as o
 cross join lateral (
     values
@@ -45,6 +45,11 @@ cross join lateral (
         (to_regclass({endpoints_literal}), 'unique', array['tenant', 'slot']),
         (to_regclass({interventions_literal}), 'unique', array['made_at', 'id'])
 ) as needed (owner, kind, columns)
+left join lateral (
+    select ' and allows a null id, with which a message is never delivered', format('update %s set id = default where id is null; ', o.messages)
+    from pg_attribute as a
+    where needed.kind = 'primary key' and a.attrelid = o.messages and a.attname = 'id' and not a.attnotnull
+) as nullable (found, fix) on true
 where needed.owner is not null and not exists (
     select
     from pg_index as i

@@ -1,7 +1,7 @@
 //! People's queries stay fast beside many delivered messages.
 
-use outboxd_core::{Reason, State};
-use outboxd_store::MessageFilter;
+use outboxd_core::{Reason, State, Transition};
+use outboxd_store::{MessageFilter, TopicStats};
 
 use crate::backend::{LAPSES_MAX, LEASE, TestStore, dead, draft, lane, on_every_database};
 use crate::planner::{Cost, prepare, set};
@@ -10,6 +10,7 @@ use crate::planner_sqlite::sqlite_plan;
 on_every_database! {
     delivered_messages_are_counted_by_a_sample_and_all_others_are_counted_and_listed_exactly
     a_large_backlog_is_estimated_beside_exact_small_ones
+    many_dead_letters_are_estimated_beside_a_failing_topic
 }
 
 const DELIVERED: u64 = 140_000;
@@ -126,4 +127,32 @@ async fn a_large_backlog_is_estimated_beside_exact_small_ones(store: TestStore) 
     assert!(bounded[0].is_estimate() && bounded[0].pending.abs_diff(WAITING) < WAITING / 5, "{bounded:?}");
     assert!(bounded[0].oldest_due_ms >= Some(3_600_000), "{oldest} is the oldest: {bounded:?}");
     assert_eq!((bounded[1].pending, bounded[1].is_estimate()), (3, false));
+}
+
+async fn many_dead_letters_are_estimated_beside_a_failing_topic(store: TestStore) {
+    const DEAD: u64 = 120_000;
+    let fill = format!(
+        r#"insert into outbox (topic, payload, state, reason, last_error, history)
+           select 'dead.' || (n % 2), '1', 'dead', case when n % 6 < 2 then 'discarded' else 'retry' end, 'old', '[{{"at_ms": 1}}]' from {}"#,
+        numbers(DEAD)
+    );
+    store.execute(&fill).await.unwrap();
+    store.publish(vec![draft("failing"); 2]).await;
+    let claims = store.outbox.claim(&[lane("failing", 1)], LEASE, LAPSES_MAX).await.unwrap().claims;
+    let retry = Transition::Pending { after: LEASE, reason: Reason::Retry, error: "busy".into() };
+    store.settle_one(&claims[0], retry).await;
+
+    let stats = store.admin.bounded_stats().await.unwrap();
+    let waits = store.admin.waits().await.unwrap();
+
+    assert!(TopicStats::are_dead_estimated(&stats));
+    for topic in &stats[..2] {
+        assert!(
+            topic.dead.abs_diff(DEAD / 2) < DEAD / 10 && topic.discarded.abs_diff(DEAD / 6) < DEAD / 30,
+            "{topic:?}"
+        );
+        assert_eq!(topic.last_error.as_deref(), Some("old"));
+    }
+    assert_eq!((stats[2].pending, stats[2].last_error.as_deref()), (2, Some("busy")));
+    assert!(waits.iter().any(|waits| waits.topic == "failing" && waits.failed.is_some()), "{waits:?}");
 }

@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 struct Row {
     #[serde(flatten)]
     stats: TopicStats,
-    /// The counts above 100,000 may be estimates.
+    /// The counts above 100,000 may be estimates. So may `dead`, if the whole outbox has that many.
     is_estimate: bool,
     /// No plugin handles the topic: its messages wait and spend no attempt. The relay at the admin address knows; the
     /// plugins folder is read if none answers.
@@ -66,7 +66,11 @@ pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
     }
     let mut rows = Vec::new();
     for Target { name, handle: topics, .. } in counted {
-        let lines = topics.into_iter().map(|stats| Line::Topic(row(&name, stats, is_exact, &routed, relay.as_ref())));
+        let are_dead_estimated = TopicStats::are_dead_estimated(&topics);
+        let lines = topics.into_iter().map(|stats| {
+            let is_estimate = !is_exact && (are_dead_estimated || stats.is_estimate());
+            Line::Topic(row(&name, stats, is_estimate, &routed, relay.as_ref()))
+        });
         let before = rows.len();
         rows.extend(lines.map(|item| Named { outbox: name.clone(), item }));
         if rows.len() == before && !name.is_empty() && !args.json {
@@ -117,12 +121,12 @@ async fn ask_relay(config: &Config) -> Option<RelayTopics> {
     )
 }
 
-fn row(outbox: &str, stats: TopicStats, is_exact: bool, routed: &Routed, relay: Option<&RelayTopics>) -> Row {
+fn row(outbox: &str, stats: TopicStats, is_estimate: bool, routed: &Routed, relay: Option<&RelayTopics>) -> Row {
     // The relay knows best, since it may have refused a plugin. It knows nothing yet of a topic that is new.
     let seen = relay.and_then(|relay| relay.get(&(outbox.to_owned(), stats.topic.clone())));
     let unrouted = seen.and_then(|seen| seen["unrouted"].as_bool()).unwrap_or_else(|| !routed.contains(&stats.topic));
     let parked = relay.map(|_| seen.is_some_and(|seen| seen["parked"] == true));
-    Row { is_estimate: stats.is_estimate() && !is_exact, stats, unrouted, parked }
+    Row { is_estimate, stats, unrouted, parked }
 }
 
 fn cells(row: &Row) -> Vec<String> {

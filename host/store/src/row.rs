@@ -252,15 +252,15 @@ impl DetailRow {
 
 from_row! {
     pub(crate) struct StatsRow {
-        topic: Text,
-        pending: i64,
+        pub(crate) topic: Text,
+        pub(crate) pending: i64,
         scheduled: i64,
         processing: i64,
-        held: i64,
+        pub(crate) held: i64,
         delivered: i64,
         delivered_is_estimate: bool,
-        dead: i64,
-        discarded: i64,
+        pub(crate) dead: i64,
+        pub(crate) discarded: i64,
         oldest_due_ms: Option<i64>,
         blocked_keys: i64,
         resting_keys: i64,

@@ -95,7 +95,7 @@ impl Names {
         names.set("wake_literal", literal(&format!("{}()", qualified(&table.derived("wake")))));
         names.set("channel_literal", literal(&table.channel()));
         fragments!(names, "postgres/sql": summary scan endpoint_columns not_cancelled next_history lease claimed pass_slot lease_horizon
-            lane_start key_of unfinished snapshot_age);
+            lane_start key_of unfinished history_if_few failing_since snapshot_age);
         names.set_fragment(
             "is_waiting_replay",
             r#"({is_first_attempt} and history::jsonb @> '[{"result": "delivered"}]')"#,
@@ -121,7 +121,7 @@ impl Names {
         for check in ["topic_check", "key_check", "dedup_key_check", "payload_check", "headers_check", "row_check"] {
             names.set(check, backquoted(&table.derived(check)));
         }
-        fragments!(names, "mysql/sql": summary endpoint_columns not_cancelled last_entry names_ancestor);
+        fragments!(names, "mysql/sql": summary endpoint_columns not_cancelled last_entry failing_since names_ancestor);
         names.set_fragment(
             "is_waiting_replay",
             r#"({is_first_attempt} and json_contains(history, '{"result": "delivered"}'))"#,
@@ -162,7 +162,7 @@ impl Names {
         );
         names.set("random_base64", [SQLITE_RANDOM_DIGIT; 32].join("\n        || "));
         names.set("key_index_name", literal(&table.derived("by_key")));
-        fragments!(names, "sqlite/sql": unfinished summary endpoint_columns not_cancelled next_history lease claimed topics_of_copies lease_horizon);
+        fragments!(names, "sqlite/sql": unfinished history_if_few failing_since summary endpoint_columns not_cancelled next_history lease claimed topics_of_copies lease_horizon);
         Ok(names)
     }
 

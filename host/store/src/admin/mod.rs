@@ -477,7 +477,8 @@ pub struct TopicStats {
     pub resting_keys: u64,
     /// An operator has paused the topic.
     pub paused: bool,
-    /// The last error of the live or dead message that failed last.
+    /// The last error of the live or dead message that failed last. Among more than 1,000 undelivered messages, it is that of a
+    /// recent one.
     pub last_error: Option<String>,
 }
 
@@ -490,6 +491,12 @@ impl TopicStats {
     /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the undelivered messages of this topic.
     pub fn is_estimate(&self) -> bool {
         (self.pending + self.processing).max(self.held).max(self.dead) > EXACT_COUNT_MAX
+    }
+
+    /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the dead messages of every topic, and missed those of a small one.
+    #[doc(hidden)]
+    pub fn are_dead_estimated(all: &[TopicStats]) -> bool {
+        all.iter().map(|stats| stats.dead).sum::<u64>() > EXACT_COUNT_MAX
     }
 
     /// The number of dead letters that wait for an operator.

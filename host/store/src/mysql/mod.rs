@@ -36,7 +36,7 @@ crate::statement::statements! {
     has_turn due claim_by_key free_keys add_keys lock_keys first_waiting read_messages read_held
     lock let_go hold write_turns forget_keys
     depth unorder unorder_keys
-    span phases undelivered choose discard finished purge oldest_snapshot
+    span few_messages phases undelivered choose discard finished purge oldest_snapshot
     new_copy copy_dedup_key free_dedup_keys publish_copies publish_draft save saved may_insert
     scan scope matches has_header contains add_tallies
     old_replacements

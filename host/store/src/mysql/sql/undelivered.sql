@@ -1,12 +1,10 @@
 -- What stats.sql and waits.sql need of the messages that meet condition ?2 in index ?1. The times of the last failure are those in
--- the history. Its last entry says how long the message had been failing by then, unless a redrive or a replay followed.
+-- the history.
 select
-    m.topic, m.phase, m.state, m.attempts, m.reason, m.available_at,
+    m.id, m.topic, m.phase, m.state, m.attempts, m.reason, m.available_at,
     case when m.last_error is not null then
         cast(concat(lpad(coalesce(json_extract({last_entry}, '$.at_ms'), 0), 20, '0'), hex(m.id)) as binary(52))
     end as failed_last,
-    case when m.reason <> 'discarded' and json_unquote(json_extract({last_entry}, '$.result')) in ('retry', 'released') then
-        cast(json_extract({last_entry}, '$.at_ms') as signed) - coalesce(cast(json_extract({last_entry}, '$.wait.failing_ms') as signed), 0)
-    end as failing_since_ms
+    {failing_since} as failing_since_ms
 from {table} as m force index (?1)
 where ?2

@@ -1,7 +1,7 @@
 -- The numbers of each topic: $1 as in unfinished.sql. Delivered messages are most of the table, by the million, and the latest
 -- 20,000 are counted. If there are more of them or of a topic's unfinished ones, a fixed sample of 16 MiB of the table's pages
--- stands for all. No index has the dead letters by topic, so all are read.
--- The last error is the one that was written last, by the times in the history.
+-- stands for all. No index has the dead letters by topic, so $1 limits those of all topics together.
+-- The last error is the one that was written last, by the times in the history. Without histories it is the newest message's.
 with recursive {unfinished},
 latest as materialized (
     select d.topic, count(*) as delivered
@@ -11,9 +11,13 @@ latest as materialized (
 undelivered as (
     select * from unfinished
     union all
-    select m.id, m.topic, m.state, m.attempts, m.available_at, m.reason, m.last_error, m.history
-    from only {table} as m
-    where m.state = 'dead'
+    (
+        select m.id, m.topic, m.state, m.attempts, m.available_at, m.reason, m.last_error, {history_if_few}
+        from only {table} as m
+        where m.state = 'dead'
+        order by m.dead_at desc
+        limit $1
+    )
 ),
 counted as materialized (
     select
@@ -25,19 +29,24 @@ counted as materialized (
         count(*) filter (where m.state = 'dead') as dead,
         count(*) filter (where m.state = 'dead' and m.reason = 'discarded') as discarded,
         min(m.available_at) filter (where m.state in ('pending', 'processing') and m.available_at <= now()) as oldest_due,
-        max(lpad(coalesce(m.history -> -1 ->> 'at_ms', '0'), 20, '0') || m.id::text) filter (where m.last_error is not null) as failed_last
+        max(lpad(coalesce(m.history -> -1 ->> 'at_ms', '0'), 20, '0') || m.id::text collate "C") filter (where m.last_error is not null) as failed_last
     from undelivered as m
     group by m.topic
 ),
 sample as materialized (
     select
         many.is_delivered,
+        many.is_dead,
         case
-            when many.is_delivered or exists (select from counted as c where greatest(c.pending + c.processing, c.held) >= $1)
+            when many.is_delivered or many.is_dead or exists (select from counted as c where greatest(c.pending + c.processing, c.held) >= $1)
                 then least(16777216 * 100.0 / pg_relation_size({table_literal}::regclass), 100)
             else 0
         end as percent
-    from (select coalesce(sum(latest.delivered), 0) = 20000 as is_delivered from latest) as many
+    from (
+        select
+            (select sum(latest.delivered) = 20000 from latest) is true as is_delivered,
+            (select sum(counted.dead) >= $1 from counted) is true as is_dead
+    ) as many
 ),
 sampled as materialized (
     select
@@ -48,8 +57,13 @@ sampled as materialized (
             count(*) filter (where m.state = 'pending' and m.attempts = 0 and m.reason is null and m.available_at > now())
                 * 100 / (select percent from sample)
         )::bigint as scheduled,
-        round(count(*) filter (where m.state = 'held') * 100 / (select percent from sample))::bigint as held
-    from only {table} as m tablesample system ((select percent from sample)) repeatable (0)
+        round(count(*) filter (where m.state = 'held') * 100 / (select percent from sample))::bigint as held,
+        round(count(*) filter (where m.is_dead and m.reason is distinct from 'discarded') * 100 / (select percent from sample))::bigint as letters,
+        round(count(*) filter (where m.is_dead and m.reason = 'discarded') * 100 / (select percent from sample))::bigint as discarded
+    from (
+        select m.topic, m.state, m.attempts, m.reason, m.available_at, m.state = 'dead' and (select is_dead from sample) as is_dead
+        from only {table} as m tablesample system ((select percent from sample)) repeatable (0)
+    ) as m
     group by m.topic
 ),
 delivered as (
@@ -73,8 +87,8 @@ select
     greatest(t.held, case when t.held >= $1 then s.held end, 0) as held,
     coalesce(t.delivered, 0) as delivered,
     (select sample.is_delivered and sample.percent < 100 from sample) as delivered_is_estimate,
-    coalesce(t.dead, 0) as dead,
-    coalesce(t.discarded, 0) as discarded,
+    greatest(t.dead - t.discarded, s.letters, 0) + greatest(t.discarded, s.discarded, 0) as dead,
+    greatest(t.discarded, s.discarded, 0) as discarded,
     case
         when t.oldest_due is not null then (extract(epoch from now() - greatest(t.oldest_due, 'epoch')) * 1000)::bigint
     end as oldest_due_ms,
@@ -100,6 +114,12 @@ select
     ) as resting_keys,
     coalesce(t.paused, false) as paused,
     (select f.last_error from {table} as f where f.id = substr(t.failed_last, 21)::uuid) as last_error
-from (select * from counted full join delivered using (topic) full join paused using (topic)) as t
+from (
+    select *
+    from counted
+    full join delivered using (topic)
+    full join paused using (topic)
+    full join (select topic from sampled where letters + discarded > 0) as older_dead using (topic)
+) as t
 left join sampled as s on s.topic = t.topic
 order by 1

@@ -1,12 +1,19 @@
 -- For each topic, the age in milliseconds of its oldest unfinished message that has failed, and of its oldest held one: $1
 -- as in unfinished.sql.
--- The last entry of the history says how long the message had been failing by then, unless a redrive or a replay followed.
+-- Without histories, the failed message that was published first stands for all.
 with recursive {unfinished}
 select
-    coalesce(m.topic, ''),
+    coalesce(t.topic, ''),
     (extract(epoch from now()) * 1000)::bigint
-        - min((m.entry ->> 'at_ms')::bigint - coalesce((m.entry -> 'wait' ->> 'failing_ms')::bigint, 0))
-            filter (where m.entry ->> 'result' in ('retry', 'released') and m.reason <> 'discarded'),
-    (extract(epoch from now() - min(greatest(m.available_at, 'epoch')) filter (where m.state = 'held' and m.available_at <= now())) * 1000)::bigint
-from (select u.*, u.history -> -1 as entry from unfinished as u where u.state = 'held' or u.reason is not null) as m
-group by m.topic
+        - coalesce(t.failing_since_ms, (select {failing_since} from only {table} as m where m.id = t.first_failed::uuid limit 1)),
+    (extract(epoch from now() - t.held_since) * 1000)::bigint
+from (
+    select
+        m.topic,
+        min({failing_since}) as failing_since_ms,
+        min(m.id::text collate "C") filter (where m.reason not in ('discarded', 'lapsed')) as first_failed,
+        min(greatest(m.available_at, 'epoch')) filter (where m.state = 'held' and m.available_at <= now()) as held_since
+    from unfinished as m
+    where m.state = 'held' or m.reason is not null
+    group by m.topic
+) as t

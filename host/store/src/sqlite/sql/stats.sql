@@ -1,7 +1,8 @@
 -- The numbers of each topic: ?1 as in unfinished.sql. Delivered messages are most of the table, by the million, and the latest
 -- 20,000 are counted. If there are more of them or of a topic's unfinished ones, a fixed sample of as many rowids stands for all.
--- The sample is not evenly spaced, since topics may come in turns. No index has the dead letters by topic, so all are read.
--- The last error is the one that was written last, by the times in the history.
+-- The sample is not evenly spaced, since topics may come in turns. No index has the dead letters by topic, so ?1 limits those of
+-- all topics together.
+-- The last error is the one that was written last, by the times in the history. Without histories it is the newest message's.
 with recursive clock (now) as materialized (select {now}),
 {unfinished},
 counted as materialized (
@@ -22,7 +23,14 @@ counted as materialized (
         from (
             select * from unfinished
             union all
-            select id, topic, state, attempts, available_at, reason, last_error, history from {table} where state = 'dead'
+            select *
+            from (
+                select m.id, m.topic, m.state, m.attempts, m.available_at, m.reason, m.last_error, {history_if_few}
+                from {table} as m
+                where m.state = 'dead'
+                order by m.dead_at desc
+                limit coalesce(?1, -1)
+            )
         ) as u
     ) as m
     group by m.topic
@@ -32,21 +40,24 @@ latest (topic, delivered) as materialized (
     from (select m.topic from {table} as m where m.state = 'delivered' order by m.delivered_at desc limit 20000) as d
     group by d.topic
 ),
-many (is_delivered, is_unfinished) as materialized (
-    select (select total(delivered) from latest) = 20000, exists (select 1 from counted where max(pending + processing, held) >= ?1)
+many (is_delivered, is_unfinished, is_dead) as materialized (
+    select
+        (select total(delivered) from latest) = 20000,
+        exists (select 1 from counted where max(pending + processing, held) >= ?1),
+        ((select total(dead) from counted) >= ?1) is true
 ),
 span (first, last, step) as materialized (
     select ends.first, ends.last, max((ends.last - ends.first) / 20000, 1)
     from (
         select
             iif(
-                many.is_unfinished,
+                many.is_unfinished or many.is_dead,
                 (select min(m.rowid) from {table} as m),
                 (select m.rowid from {table} as m where m.state = 'delivered' order by m.delivered_at limit 1)
             ) as first,
             (select max(m.rowid) from {table} as m) as last
         from many
-        where many.is_delivered or many.is_unfinished
+        where many.is_delivered or many.is_unfinished or many.is_dead
     ) as ends
 ),
 place (step_at, drawn) as (
@@ -63,8 +74,11 @@ sampled as materialized (
         sum(m.state = 'delivered') * span.step as delivered,
         sum(m.state = 'pending') * span.step as pending,
         sum(m.state = 'pending' and m.attempts = 0 and m.reason is null and m.available_at > (select now from clock)) * span.step as scheduled,
-        sum(m.state = 'held') * span.step as held
+        sum(m.state = 'held') * span.step as held,
+        sum(many.is_dead and m.state = 'dead' and m.reason is not 'discarded') * span.step as letters,
+        sum(many.is_dead and m.state = 'dead' and m.reason is 'discarded') * span.step as discarded
     from place
+    cross join many
     cross join span
     cross join {table} as m on m.rowid = place.step_at + place.drawn % span.step
     group by m.topic
@@ -89,8 +103,8 @@ select
     max(coalesce(t.held, 0), iif(t.held >= ?1, coalesce(s.held, 0), 0)) as held,
     coalesce(t.delivered, 0) as delivered,
     coalesce((select span.step > 1 and many.is_delivered from span, many), false) as delivered_is_estimate,
-    coalesce(t.dead, 0) as dead,
-    coalesce(t.discarded, 0) as discarded,
+    max(coalesce(t.dead - t.discarded, 0), coalesce(s.letters, 0)) + max(coalesce(t.discarded, 0), coalesce(s.discarded, 0)) as dead,
+    max(coalesce(t.discarded, 0), coalesce(s.discarded, 0)) as discarded,
     (select now from clock) - max(t.oldest_due, 0) as oldest_due_ms,
     (
         select count(*)
@@ -112,6 +126,12 @@ select
     ) as resting_keys,
     coalesce(t.paused, false) as paused,
     (select f.last_error from {table} as f where f.id = substr(t.failed_last, 21)) as last_error
-from (select * from counted full join delivered using (topic) full join paused using (topic)) as t
+from (
+    select *
+    from counted
+    full join delivered using (topic)
+    full join paused using (topic)
+    full join (select topic from sampled where letters + discarded > 0) as older_dead using (topic)
+) as t
 left join sampled as s on s.topic = t.topic
 order by 1

@@ -1,5 +1,11 @@
 -- The messages that wait or are in flight: of each topic, at most ?1 that are due, as many that are due later, and as many that are
 -- held. The scans jump from topic to topic in the indexes. SQLite has no LATERAL, so the rowids come as JSON arrays.
+-- Histories are large, so they are read only while few messages are undelivered.
+few_messages (is_few) as materialized (
+    select (select count(*) from (select 1 from {table} as m where m.state in ('pending', 'processing') limit 1001))
+        + (select count(*) from (select 1 from {table} as m where m.state = 'held' limit 1001))
+        + (select count(*) from (select 1 from {table} as m where m.state = 'dead' limit 1001)) <= 1000
+),
 live_topics (topic) as (
     select min(m.topic) from {table} as m where m.state in ('pending', 'processing')
     union all
@@ -46,7 +52,7 @@ unfinished_rows (list) as materialized (
     from held_topics as t
 ),
 unfinished as (
-    select m.id, m.topic, m.state, m.attempts, m.available_at, m.reason, m.last_error, m.history
+    select m.id, m.topic, m.state, m.attempts, m.available_at, m.reason, m.last_error, {history_if_few}
     from unfinished_rows as r
     cross join json_each(r.list) as one
     cross join {table} as m on m.rowid = one.value

@@ -57,6 +57,11 @@ pub enum Command {
     Run(RunArgs),
     /// Create or upgrade the outbox tables
     Migrate(MigrateArgs),
+    /// Print the grant statements for the roles of relays and applications
+    ///
+    /// A relay's privileges depend on the manifests in the plugin directory. Without a role, it prints the statements for
+    /// "relay" and "producer". It changes nothing.
+    Privileges(super::privileges::PrivilegesArgs),
     /// Publish messages manually, for testing and repairs
     Publish(PublishArgs),
     /// Search, show, retry, repair or discard messages, or record one as a test case

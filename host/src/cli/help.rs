@@ -5,7 +5,7 @@ use clap::Command;
 /// Every command, and the subcommands that are easily confused with one of them or with each other.
 pub const GROUPS: [(&str, &[&str]); 7] = [
     ("Get started", &["init", "demo", "publish", "receive"]),
-    ("Run a relay", &["run", "migrate", "doctor", "environment"]),
+    ("Run a relay", &["run", "migrate", "privileges", "doctor", "environment"]),
     ("Inspect messages", &["stats", "ls", "messages", "failures", "changes"]),
     ("Send messages again", &["redrive", "replay", "messages retry-now"]),
     ("Control delivery", &["pause", "resume", "keys", "endpoints", "purge"]),

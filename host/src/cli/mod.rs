@@ -20,6 +20,7 @@ mod options;
 mod outbox;
 mod output;
 mod plugin;
+mod privileges;
 mod progress;
 mod publish;
 mod purge;
@@ -90,6 +91,7 @@ async fn command(global: &Global, command: Command) -> anyhow::Result<ExitCode> 
         Command::Init(args) => init::init(global, args).await?,
         Command::Receive(args) => receive::receive(args).await?,
         Command::Migrate(args) => migrate::migrate(global, args).await?,
+        Command::Privileges(args) => privileges::privileges(global, args).await?,
         Command::Publish(args) => publish::publish(global, args).await?,
         Command::Messages(command) => messages::messages(global, command).await?,
         Command::Ls(args) => messages::list(global, args).await?,

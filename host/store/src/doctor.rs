@@ -2,12 +2,14 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use outboxd_core::{DatabaseKind, TableName};
+use outboxd_core::DatabaseKind;
 use serde::Serialize;
 
 use crate::connect::kind;
+use crate::database::Database;
+use crate::error::GRANTS;
 use crate::objects::Comparison;
-use crate::{Notify, Schema, Store, StoreError, StoreOptions, mysql, postgres, sqlite};
+use crate::{Feature, Notify, Privileges, Schema, Store, StoreError, StoreOptions, mysql, postgres, sqlite};
 
 /// One line of the examination's result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -49,6 +51,12 @@ impl Finding {
         Finding { check, verdict: Verdict::Warn, found: found.into(), advice: Some(advice.into()) }
     }
 
+    /// The warning for a check that could not be made.
+    #[doc(hidden)]
+    pub fn unknown(check: &'static str, error: &dyn std::fmt::Display) -> Self {
+        Finding::warn(check, format!("could not be checked: {error}"), "fix that, and run doctor again")
+    }
+
     pub fn fail(check: &'static str, found: impl Into<String>, advice: impl Into<String>) -> Self {
         Finding { check, verdict: Verdict::Fail, found: found.into(), advice: Some(advice.into()) }
     }
@@ -57,30 +65,91 @@ impl Finding {
 /// Examines the database and the outbox in it, and changes nothing. A database that is down is a finding; only an
 /// invalid URL is an error. `snapshot_max` is the longest time that somebody may hold a snapshot without a warning.
 pub async fn examine(options: &StoreOptions, snapshot_max: Duration) -> Result<Vec<Finding>, StoreError> {
+    examine_for(options, snapshot_max, &[]).await
+}
+
+/// Like [`examine`], for a relay whose plugins use these features.
+pub async fn examine_for(
+    options: &StoreOptions,
+    snapshot_max: Duration,
+    used: &[Feature],
+) -> Result<Vec<Finding>, StoreError> {
     let kind = kind(&options.url)?;
     let mut findings = match kind {
         DatabaseKind::Postgres => postgres::examine(options, snapshot_max).await,
         DatabaseKind::MySql => mysql::examine(options, snapshot_max).await,
         DatabaseKind::Sqlite => sqlite::examine(options).await,
     };
+    let Some(at) = findings.iter().position(|found| found.check == "schema") else { return Ok(findings) };
     // Opening an SQLite file as an outbox would change a journal mode that was just reported.
     let may_open = kind != DatabaseKind::Sqlite || findings.iter().all(|found| found.verdict != Verdict::Fail);
-    if may_open
-        && options.shard.is_none()
-        && let Some(at) = findings.iter().position(|found| found.check == "schema" && found.verdict != Verdict::Fail)
-        && let Ok(schema) = crate::connect::schema(options).await
-    {
-        findings.insert(at + 1, features(schema, kind, &options.table));
-        if let Ok(finding) = endpoints(schema, kind, options).await {
-            findings.insert(at + 2, finding);
-        }
-        if let Ok(false) = crate::has_stable_ids(options).await {
-            let advice = "stop all older relays, then run \"outboxd migrate --enable-features\"";
-            let found = format!("a fan-out copy that a failover repeats gets a new ID; to prevent that, {advice}");
-            findings.insert(at + 2, Finding::ok("stable IDs", found));
+    let mut more = Vec::new();
+    let mut has_features = false;
+    if may_open && options.shard.is_none() && findings[at].verdict != Verdict::Fail {
+        match crate::connect::schema(options).await {
+            Ok(schema) => {
+                has_features = schema.has_features;
+                more.push(features(schema));
+                more.extend(stable_ids(options).await);
+                more.push(
+                    endpoints(schema, options).await.unwrap_or_else(|error| Finding::unknown("endpoints", &error)),
+                );
+            }
+            Err(error) => more.push(Finding::unknown("features", &error)),
         }
     }
+    let optional = if has_features { &[Feature::Records, Feature::ReplaceKeys][..] } else { &[Feature::Records] };
+    // A shard's statements would need the very privilege to lock it.
+    let plain = StoreOptions { notify: Notify::PollOnly, shard: None, ..options.clone() };
+    match kind {
+        DatabaseKind::Postgres => {
+            let mut database = postgres::Postgres::connect(&plain)?;
+            database.privileges = Privileges::postgres(options, options.shard.is_some());
+            more.push(privileges(&database, used, optional).await);
+        }
+        DatabaseKind::MySql => more.push(privileges(&mysql::MySql::connect(&plain)?, used, optional).await),
+        DatabaseKind::Sqlite => {}
+    }
+    findings.splice(at + 1..at + 1, more);
     Ok(findings)
+}
+
+/// A relay delivers without the `optional` features.
+async fn privileges(database: &impl Database, used: &[Feature], optional: &[Feature]) -> Finding {
+    const CHECK: &str = "privileges";
+    let mut lacking = Vec::new();
+    let mut grants = Vec::new();
+    for feature in [&[Feature::Delivery], used, optional].concat() {
+        match crate::privileges::missing(database, feature).await {
+            Ok(None) => {}
+            Ok(Some(missing)) => {
+                lacking.push(feature);
+                grants.push(missing);
+            }
+            // The role may not use the table's schema.
+            Err(error) if error.is_missing_privilege() => return Finding::fail(CHECK, error.reason(), GRANTS),
+            Err(error) => return Finding::unknown(CHECK, &error),
+        }
+    }
+    if lacking.is_empty() {
+        return Finding::ok(CHECK, "this role has all the privileges that a relay needs");
+    }
+    let purposes = Vec::from_iter(lacking.iter().map(|feature| feature.purpose()));
+    let found = format!("this role lacks privileges for {}", purposes.join("; "));
+    let advice = format!("run: {}", grants.join("; "));
+    match lacking.iter().all(|feature| optional.contains(feature)) {
+        true => Finding::warn(CHECK, found, advice),
+        false => Finding::fail(CHECK, found, advice),
+    }
+}
+
+async fn stable_ids(options: &StoreOptions) -> Option<Finding> {
+    const CHECK: &str = "stable IDs";
+    let found = format!("a fan-out copy that a failover repeats gets a new ID; to prevent that, {ENABLE}");
+    match crate::has_stable_ids(options).await {
+        Ok(has_them) => (!has_them).then(|| Finding::ok(CHECK, found)),
+        Err(error) => Some(Finding::unknown(CHECK, &error)),
+    }
 }
 
 pub(crate) fn full_disk() -> Finding {
@@ -91,49 +160,25 @@ pub(crate) fn full_disk() -> Finding {
     )
 }
 
-/// Reports whether the features of schema 6 are enabled, and the privileges that they need. Neither is a problem for
-/// somebody who does not use them.
-fn features(schema: Schema, kind: DatabaseKind, table: &TableName) -> Finding {
-    const CHECK: &str = "features";
-    if !schema.has_features {
-        let advice = "stop all older relays, then run \"outboxd migrate --enable-features\"";
-        return Finding::ok(CHECK, format!("cancel, replace and binary payloads are off; to use them, {advice}"));
-    }
-    let [control, replacements, versions] = ["control", "replacements", "versions"].map(|part| table.derived(part));
-    let mut found = String::from("cancel, replace and binary payloads are on");
-    if kind != DatabaseKind::Sqlite {
-        found += &format!(
-            "; to cancel or replace, a producer also needs update (dedup_key), delete on {table}; select, insert on {control}; \
-             select, insert, update on {replacements}"
-        );
-    }
-    if kind == DatabaseKind::MySql {
-        found += &format!("; select on {versions}; execute on the procedures; for binary payloads, only the last two");
-    }
-    Finding::ok(CHECK, found)
+const ENABLE: &str = "stop all older relays, then run \"outboxd migrate --enable-features\"";
+
+/// Reports whether the features of schema 6 are enabled. That is no problem for somebody who does not use them.
+fn features(schema: Schema) -> Finding {
+    let state = if schema.has_features { "on".into() } else { format!("off; to use them, {ENABLE}") };
+    Finding::ok("features", format!("cancel, replace and binary payloads are {state}"))
 }
 
-/// Reports whether endpoints are enabled, and the privileges that they need. Like [`features`], that is no problem for
-/// somebody who does not use them.
-async fn endpoints(schema: Schema, kind: DatabaseKind, options: &StoreOptions) -> Result<Finding, StoreError> {
+/// Like [`features`], for endpoints.
+async fn endpoints(schema: Schema, options: &StoreOptions) -> Result<Finding, StoreError> {
     const CHECK: &str = "endpoints";
     if !schema.has_endpoints {
-        let advice = "stop all older relays, then run \"outboxd migrate --enable-features\"";
-        return Ok(Finding::ok(CHECK, format!("off; to use them, {advice}")));
+        return Ok(Finding::ok(CHECK, format!("off; to use them, {ENABLE}")));
     }
     let store = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options.clone() }).await?;
-    let mut found = String::from("on");
-    if let Some(grant) = store.admin.missing_endpoint_grant().await? {
-        found += &format!("; to deliver to them, this role needs: {grant}");
-    }
-    if kind != DatabaseKind::Sqlite {
-        let table = options.table.derived("endpoints");
-        found += &format!("; to manage them, an application needs select, insert, update, delete on {table}");
-    }
-    if kind == DatabaseKind::MySql {
-        found += &format!("; select on {}; execute on the procedures", options.table.derived("versions"));
-    }
-    Ok(Finding::ok(CHECK, found))
+    Ok(match store.admin.missing_endpoint_grant().await? {
+        Some(grant) => Finding::ok(CHECK, format!("on; to deliver to them, this role needs: {grant}")),
+        None => Finding::ok(CHECK, "on"),
+    })
 }
 
 /// Returns the finding about the schema, and that about its indexes if they could be compared.
@@ -153,7 +198,7 @@ pub(crate) fn schema(answer: Result<crate::Migrated, StoreError>) -> Finding {
         Ok(migrated) => Finding::fail(
             CHECK,
             format!("version {}, this binary needs {}", migrated.from, migrated.to),
-            "run \"outboxd migrate\"",
+            "run \"outboxd migrate\" as a role that may create and alter its tables",
         ),
         Err(error @ (StoreError::Unavailable(_) | StoreError::Locked(_))) => {
             Finding::fail(CHECK, error.to_string(), "try again")
@@ -163,13 +208,10 @@ pub(crate) fn schema(answer: Result<crate::Migrated, StoreError>) -> Finding {
                 true => GRANTS,
                 false => "run the outboxd that created this schema, or a newer one",
             };
-            Finding::fail(CHECK, error.to_string(), advice)
+            Finding::fail(CHECK, error.reason(), advice)
         }
     }
 }
-
-/// The advice for a missing privilege.
-pub(crate) const GRANTS: &str = "grant it to the relay's role, as docs/reference/sql.md#privileges shows";
 
 /// Judges the missing indexes of a Citus shard. Only the one that claims read is a failure.
 pub(crate) fn shard_indexes(missing: &[String]) -> Finding {
@@ -234,7 +276,7 @@ mod tests {
         assert_eq!(advice(StoreError::Broken(denied.into())), GRANTS);
         assert!(advice(StoreError::Broken("version 7; use a newer outboxd".into())).contains("newer"));
         let behind = schema(Ok(crate::Migrated { from: 0, to: 1 }));
-        assert_eq!(behind.advice.as_deref(), Some("run \"outboxd migrate\""));
+        assert!(behind.advice.unwrap().starts_with("run \"outboxd migrate\""));
     }
 
     #[test]

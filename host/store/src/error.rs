@@ -19,9 +19,12 @@ pub enum StoreError {
     #[error("{0}")]
     Refused(String),
     /// Another try will not help: the table or a privilege is missing, or the schema has another version.
-    #[error("{0}")]
+    #[error("{0}{advice}", advice = if self.is_missing_privilege() { format!("; {GRANTS}") } else { String::new() })]
     Broken(String),
 }
+
+/// The advice for a missing privilege.
+pub(crate) const GRANTS: &str = "\"outboxd privileges\" prints the grants that a role needs";
 
 /// The end of the error for a table or a column that does not exist.
 const MISSING_ADVICE: &str = "; run \"outboxd migrate\"";

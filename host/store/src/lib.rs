@@ -36,6 +36,7 @@ mod objects;
 mod options;
 mod polling;
 mod postgres;
+mod privileges;
 mod refusals;
 mod retries;
 mod row;
@@ -98,6 +99,8 @@ pub use servers::{Prepare, SERVER_CONNECTIONS_MIN, ServerOptions, Servers};
 pub use shared_limits::{OutboxLimits, StoredLimit};
 #[doc(hidden)]
 pub use {
+    doctor::examine_for,
     migrate::{enable_stable_ids, has_stable_ids},
+    privileges::{Feature, Privileges},
     stable_ids::OutboxStableIds,
 };

@@ -17,12 +17,22 @@ pub async fn migrate(options: &StoreOptions) -> Result<Migrated, StoreError> {
         }
     })
     .await
+    .map_err(with_advice)
+}
+
+/// A relay's usual privileges don't allow a migration.
+fn with_advice(error: StoreError) -> StoreError {
+    if !error.is_missing_privilege() {
+        return error;
+    }
+    let advice = "migrate as a role that may create and alter the outbox's tables, or give one the output of \"outboxd migrate --print\"";
+    StoreError::Broken(format!("{}; {advice}", error.reason()))
 }
 
 /// Migrates for `outboxd migrate`. Unlike [`migrate`], it also replaces outdated procedures on MySQL, which must drop them.
 pub async fn migrate_explicitly(options: &StoreOptions) -> Result<(Migrated, Procedures), StoreError> {
     match connect::kind(&options.url)? {
-        DatabaseKind::MySql => within_a_minute(mysql::migrate_explicitly(options)).await,
+        DatabaseKind::MySql => within_a_minute(mysql::migrate_explicitly(options)).await.map_err(with_advice),
         DatabaseKind::Postgres | DatabaseKind::Sqlite => Ok((migrate(options).await?, Procedures::default())),
     }
 }

@@ -79,11 +79,7 @@ impl Names {
     /// Names for creating objects on PostgreSQL. They spell the schema as `pg_dump` does, since that is what tools that clone a
     /// schema replace in the bodies of its functions.
     pub(crate) fn postgres_schema(table: &TableName) -> Self {
-        let schema = table.schema_or_default();
-        let is_plain = schema.starts_with(|first: char| !first.is_ascii_digit())
-            && schema.chars().all(|character| matches!(character, 'a'..='z' | '0'..='9' | '_'))
-            && !POSTGRES_KEYWORDS.split_whitespace().any(|keyword| keyword == schema);
-        Names::postgres_in(table, if is_plain { schema.into() } else { quoted(schema) })
+        Names::postgres_in(table, plain_or_quoted(table.schema_or_default()))
     }
 
     fn postgres_in(table: &TableName, schema: String) -> Self {
@@ -206,4 +202,12 @@ fn is_first_attempt() -> String {
 /// name with a backslash fails to parse, but cannot end the literal.
 pub(crate) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
+}
+
+/// Quotes a name for PostgreSQL only if it needs that.
+pub(crate) fn plain_or_quoted(name: &str) -> String {
+    let is_plain = name.starts_with(|first: char| !first.is_ascii_digit())
+        && name.chars().all(|character| matches!(character, 'a'..='z' | '0'..='9' | '_'))
+        && !POSTGRES_KEYWORDS.split_whitespace().any(|keyword| keyword == name);
+    if is_plain { name.into() } else { quoted(name) }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use outboxd_admin::operations::environment;
 use outboxd_core::DatabaseKind;
-use outboxd_store::{Finding, Notify, Store, StoreError, StoreOptions, TopicStats, Verdict};
+use outboxd_store::{Feature, Finding, Notify, Store, StoreError, StoreOptions, TopicStats, Verdict};
 
 use super::manifests::Folder;
 use super::{retention, schedules};
@@ -14,9 +14,10 @@ pub async fn examine(
     options: StoreOptions,
     config: &Config,
     folder: &Folder,
+    features: &[Feature],
     snapshot_max: Duration,
 ) -> Result<Vec<Finding>, StoreError> {
-    let mut findings = outboxd_store::examine(&options, snapshot_max).await?;
+    let mut findings = outboxd_store::examine_for(&options, snapshot_max, features).await?;
     // Opening an SQLite file as an outbox changes its journal mode, so a file with a failure is not opened.
     let is_file = DatabaseKind::of(&options.url) == Ok(DatabaseKind::Sqlite);
     if !is_file || findings.iter().all(|finding| finding.verdict != Verdict::Fail) {

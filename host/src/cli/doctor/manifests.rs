@@ -1,17 +1,20 @@
 //! Examines the manifests in the plugins folder, and the topics that they leave without a plugin.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use outboxd_admin::operations::copies;
 use outboxd_admin::operations::orphans::{self, Orphans};
 use outboxd_base::input::{self, SETTINGS_BYTES_MAX};
+use outboxd_base::schedule::Schedule;
 use outboxd_core::endpoint_rules::TEST_TOPIC;
-use outboxd_files::manifest::inserting_key;
+use outboxd_files::manifest::{ManifestExtras, inserting_key};
 use outboxd_plugin::{Flaw, Manifest, ManifestFile, ManifestRules};
-use outboxd_store::{Finding, OutboxAdmin, TopicStats};
+use outboxd_store::{Feature, Finding, OutboxAdmin, TopicStats, Verdict};
 
-use crate::config::Config;
+use crate::config::{Config, LimitConfig, OutboxConfig};
 
 /// At most this many topics of copies get a finding of their own.
 const ORPHANS_MAX: usize = 20;
@@ -24,6 +27,8 @@ pub struct Folder {
     pub routing: Vec<outboxd_core::Routing>,
     /// A key of one of those that requires the insert privilege.
     pub inserting_key: Option<&'static str>,
+    /// The names of the shared limits that those join.
+    shared_limits: Vec<Arc<str>>,
     files: Vec<ManifestFile>,
     /// Without a folder, the relay runs elsewhere.
     exists: bool,
@@ -40,15 +45,53 @@ impl Folder {
             let file = component.with_extension("toml");
             let text = if file.is_file() { input::text_file(file, SETTINGS_BYTES_MAX).ok()? } else { String::new() };
             let manifest = rules.parse_for(name, &text, &config.secrets).ok()?;
-            Some((manifest.routing(name), inserting_key(&manifest, &text), manifest))
+            Some((
+                manifest.routing(name),
+                inserting_key(&manifest, &text),
+                ManifestExtras::of(&text).shared_limit,
+                manifest,
+            ))
         });
-        let (routing, keys, plugins): (_, Vec<_>, _) = plugins.collect();
+        let (routing, keys, limits, plugins): (_, Vec<_>, Vec<_>, _) = plugins.collect();
+        let shared_limits = limits.into_iter().flatten().collect();
         let inserting_key = keys.into_iter().flatten().next();
         let files = paths
             .iter()
             .filter_map(|path| rules.read_for(path, &config.secrets))
             .filter(|file| file.flaw != Some(Flaw::Foreign));
-        Folder { plugins, routing, inserting_key, files: files.collect(), exists: config.plugins.is_dir() }
+        Folder {
+            plugins,
+            routing,
+            inserting_key,
+            shared_limits,
+            files: files.collect(),
+            exists: config.plugins.is_dir(),
+        }
+    }
+
+    /// Returns what the plugins use in this outbox, beyond delivery.
+    pub fn features(&self, outbox: &OutboxConfig, limits: &BTreeMap<String, LimitConfig>) -> Vec<Feature> {
+        let is_scheduled_here = |schedule: &Schedule| schedule.outbox.is_none() || schedule.names(&outbox.name);
+        let is_stored_here = |limit: &LimitConfig| limit.outbox.as_ref().is_none_or(|other| other.name == outbox.name);
+        let uses = [
+            (Feature::FollowUps, self.inserting_key.is_some()),
+            (Feature::Schedules, self.plugins.iter().flat_map(|manifest| &manifest.schedules).any(is_scheduled_here)),
+            (Feature::Endpoints, self.plugins.iter().any(|manifest| manifest.endpoints.is_some())),
+            (
+                Feature::SharedLimits,
+                self.shared_limits.iter().any(|name| limits.get(&**name).is_none_or(is_stored_here)),
+            ),
+        ];
+        uses.into_iter().filter_map(|(feature, is_used)| is_used.then_some(feature)).collect()
+    }
+
+    /// Returns why [`Folder::features`] may miss some.
+    pub fn why_incomplete(&self, config: &Config) -> Option<String> {
+        let validity = self.validity();
+        match self.exists {
+            true => (validity.verdict == Verdict::Fail).then_some(validity.found),
+            false => Some(format!("the plugin directory {:?} does not exist; name it with --plugins", config.plugins)),
+        }
     }
 
     /// Returns whether a plugin owns the topic or subscribes to it.

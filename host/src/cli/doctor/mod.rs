@@ -22,20 +22,21 @@ use super::options::Global;
 use super::output;
 use super::settings;
 use crate::config::WrongSettings;
-use crate::config::{Overrides, Purpose};
+use crate::config::{Overrides, Purpose, Settings};
 
 /// Prints the findings. The exit code is 1 if one of them is a failure.
 pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCode> {
     let overrides = || Overrides { plugins: args.plugins.clone(), ..Overrides::default() };
-    let config = settings::load(global, overrides(), Purpose::Outbox)?;
+    let Settings { config, limits, .. } = settings::load_all(global, overrides(), Purpose::Outbox)?;
     let (folder, unnamed) = (Folder::read(&config), |item| Named { outbox: String::new(), item });
     let mut all = vec![unnamed(configuration(settings::load(global, overrides(), Purpose::Plugins).err()))];
     let mut findings = Vec::new();
     if config.outboxes.is_empty() {
-        findings =
-            database::examine(crate::daemon::store_options(&config)?, &config, &folder, args.snapshot_max).await?;
+        let options = crate::daemon::store_options(&config)?;
+        let features = folder.features(&config.single_outbox(), &limits);
+        findings = database::examine(options, &config, &folder, &features, args.snapshot_max).await?;
     } else {
-        all.extend(outboxes::examine(global, &config, &folder, args.snapshot_max).await?);
+        all.extend(outboxes::examine(global, &config, &limits, &folder, args.snapshot_max).await?);
     }
     findings.extend(host::examine(&config, &folder));
     findings.extend(proxy::examine(&config, &folder).await);

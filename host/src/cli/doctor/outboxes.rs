@@ -1,5 +1,6 @@
 //! Examines every outbox of `[outboxes]`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use outboxd_admin::operations::across::{Across, Named, Unavailable};
@@ -10,7 +11,7 @@ use super::manifests::Folder;
 use crate::cli::change::ChangeGuard;
 use crate::cli::options::Global;
 use crate::cli::outbox;
-use crate::config::{Cluster, Config, OutboxConfig, OutboxSource};
+use crate::config::{Cluster, Config, LimitConfig, OutboxConfig, OutboxSource};
 use crate::daemon::outbox_options;
 
 const CHECK: &str = "outbox";
@@ -18,6 +19,7 @@ const CHECK: &str = "outbox";
 pub async fn examine(
     global: &Global,
     config: &Config,
+    limits: &BTreeMap<String, LimitConfig>,
     folder: &Folder,
     snapshot_max: Duration,
 ) -> anyhow::Result<Vec<Named<Finding>>> {
@@ -25,7 +27,7 @@ pub async fn examine(
     let mut across = outbox::responding(config, listed).await;
     let examine = |outbox: OutboxConfig| async move {
         let options = outbox_options(config, &outbox).map_err(|error| StoreError::Broken(error.to_string()))?;
-        database::examine(options, config, folder, snapshot_max).await
+        database::examine(options, config, folder, &folder.features(&outbox, limits), snapshot_max).await
     };
     let examined = across.all(examine).await.unwrap_or_default();
     let found_in = |name: &str| {

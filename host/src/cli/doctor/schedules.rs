@@ -14,7 +14,7 @@ pub async fn examine(options: StoreOptions, folder: &Folder) -> Option<Finding> 
     let store = Store::connect(&StoreOptions { notify: Notify::PollOnly, ..options }).await.ok()?;
     let stored = match store.admin.schedules().await {
         Err(StoreError::Broken(why)) => {
-            let advice = format!("run \"outboxd migrate\", and grant this role select, insert and update on {table}");
+            let advice = "run \"outboxd migrate\", and the statements that \"outboxd privileges\" prints";
             return Some(Finding::fail(CHECK, format!("none can run: {why}"), advice));
         }
         stored => stored.ok()?,

@@ -59,7 +59,7 @@ impl<D: Database> OutboxEndpoints for D {
     }
 
     async fn missing_endpoint_grant(&self) -> Result<Option<String>, StoreError> {
-        self.endpoint_grant().await
+        crate::privileges::missing(self, crate::Feature::Endpoints).await
     }
 
     async fn list_endpoints(

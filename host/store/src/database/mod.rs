@@ -25,6 +25,7 @@ use uuid::Uuid;
 
 use crate::admin::purge::Undeletable;
 use crate::admin::replay::copies_json;
+use crate::privileges::{Need, Privileges};
 use crate::refusals::Refusals;
 use crate::row::{KeyRow, StatsRow, SummaryRow, milliseconds};
 use crate::statement::CommonStatements;
@@ -231,7 +232,13 @@ pub(crate) trait Database: Send + Sync {
         Ok(())
     }
 
-    async fn endpoint_grant(&self) -> Result<Option<String>, StoreError> {
+    /// `None` if the database has no roles.
+    fn privileges(&self) -> Option<&Privileges> {
+        None
+    }
+
+    /// Returns this connection's role if it lacks a privilege. An object that doesn't exist needs none.
+    async fn role_that_lacks(&self, _need: &Need) -> Result<Option<String>, StoreError> {
         Ok(None)
     }
 

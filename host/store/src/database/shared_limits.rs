@@ -10,7 +10,7 @@ use crate::{OutboxLimits, StoreError, StoredLimit};
 impl<D: Database> OutboxLimits for D {
     async fn read_limit(&self, name: &str) -> Result<StoredLimit, StoreError> {
         let rows = self.rows_for(Reader::Attempt, query!(self.sql().read_limit, name)).await;
-        let mut rows: Vec<(i64, Option<i64>, Option<Text>)> = rows.map_err(|error| with_advice(self, error))?;
+        let mut rows: Vec<(i64, Option<i64>, Option<Text>)> = rows?;
         let (now_us, revision, state) =
             rows.pop().ok_or_else(|| StoreError::Unavailable("it did not return its time".into()))?;
         Ok(StoredLimit { revision: revision.unwrap_or(0), state: state.map(Into::into).unwrap_or_default(), now_us })
@@ -21,17 +21,6 @@ impl<D: Database> OutboxLimits for D {
             0 => query!(self.sql().add_limit, name, state),
             _ => query!(self.sql().write_limit, name, state, revision),
         };
-        Ok(self.execute_for_attempt(write).await.map_err(|error| with_advice(self, error))? > 0)
+        Ok(self.execute_for_attempt(write).await? > 0)
     }
-}
-
-/// MySQL reports a missing table as a missing privilege, so the advice covers both.
-fn with_advice(database: &impl Database, error: StoreError) -> StoreError {
-    if !error.is_missing_privilege() {
-        return error;
-    }
-    let table = database.sql().read_limit.name("{limits}");
-    StoreError::Broken(format!(
-        "{error}; after \"outboxd migrate\", run: grant select, insert, update on {table} to RELAY_ROLE"
-    ))
 }

@@ -15,6 +15,7 @@ use crate::admin::purge::Undeletable;
 use crate::admin::record_rows::scanned;
 use crate::database::{AnyRow, Database, Parameter, Query, Reader};
 use crate::key_updates::KeyUpdate;
+use crate::privileges::{Need, Object, Privileges};
 use crate::refusals::Refusals;
 use crate::row::{KeyRow, StatsRow, SummaryRow, milliseconds};
 use crate::statement::CommonStatements;
@@ -276,10 +277,15 @@ impl Database for MySql {
         self.change_all(statements).await
     }
 
-    async fn endpoint_grant(&self) -> Result<Option<String>, StoreError> {
-        let (probe, table) = (fill!(self.sql.endpoint_grant), self.endpoints_table.clone());
-        let privileges = "select, insert, update, delete";
-        self.people.run(move |session| Box::pin(privileges::missing(session, probe, privileges, table))).await
+    fn privileges(&self) -> Option<&Privileges> {
+        Some(&self.privileges)
+    }
+
+    async fn role_that_lacks(&self, need: &Need) -> Result<Option<String>, StoreError> {
+        let Object::Table { name, column } = need.object else { return Ok(None) };
+        let table = self.privileges.table.in_mysql(&self.privileges.name(name));
+        let privileges = need.privileges;
+        self.people.run(move |session| Box::pin(privileges::role_that_lacks(session, privileges, table, column))).await
     }
 
     async fn snapshot_holder(&self) -> Result<Option<SnapshotHolder>, StoreError> {

@@ -23,7 +23,7 @@ use crate::servers::poll::Member;
 use crate::statement::Names;
 use crate::wake::Signal;
 use crate::way::Way;
-use crate::{Notify, OnDelivered, StoreError, StoreOptions};
+use crate::{Notify, OnDelivered, Privileges, StoreError, StoreOptions};
 
 /// The pause before another try of a transaction that met a lock or lost a deadlock.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
@@ -32,9 +32,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// delaying settles and renewals.
 pub(crate) struct MySql {
     pub(super) sql: Arc<Statements>,
-    /// The quoted name of the table.
-    pub(super) table: String,
-    pub(super) endpoints_table: String,
+    pub(super) privileges: Privileges,
     pub(super) claims: Arc<Group>,
     pub(super) long_sweeps: Group,
     pub(super) settles: Group,
@@ -79,8 +77,7 @@ impl MySql {
             long_sweeps: group(&options.for_long_sweeps(), Class::Slow),
             settles: group(&settles, Class::Settle),
             checkpoints: group(options, Class::Checkpoint),
-            table: options.table.in_mysql(options.table.table()),
-            endpoints_table: options.table.in_mysql(&options.table.derived("endpoints")),
+            privileges: Privileges::mysql(options),
             people: group(options, Class::Admin),
             sql,
             silence_max: options.statement_timeout,

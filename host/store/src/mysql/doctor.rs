@@ -13,7 +13,7 @@ use super::procedures;
 use super::repair::compare;
 use super::server::server;
 use super::session::{Session, answer};
-use crate::doctor::{Finding, GRANTS, Verdict, clock, compared};
+use crate::doctor::{Finding, Verdict, clock, compared};
 use crate::error::within;
 use crate::from_row::from_row;
 use crate::statement::Names;
@@ -56,24 +56,12 @@ async fn look(options: &StoreOptions, snapshot_max: Duration, findings: &mut Vec
     findings.extend([server.durability(), server.writable(), server.packets(options.payload_max)]);
     let mut compared = compared(compare(session, &options.table).await);
     let is_there = compared[0].verdict != Verdict::Fail;
-    findings.push(compared.remove(0));
-    if is_there && server.writable().verdict != Verdict::Fail {
-        findings.push(match session.change(fill!(sql.doctor_rights)).await.map_err(StoreError::from) {
-            Ok(_) => match session.change(fill!(sql.doctor_record_rights)).await.map_err(StoreError::from) {
-                Ok(_) => Finding::ok("privileges", "this user has all the privileges that a relay needs"),
-                Err(error) => {
-                    Finding::warn("privileges", format!("the audit log or the charts are not kept: {error}"), GRANTS)
-                }
-            },
-            Err(StoreError::Broken(error)) => Finding::fail("privileges", error, GRANTS),
-            Err(error) => return Err(error),
-        });
-    }
-    findings.extend(compared);
+    findings.append(&mut compared);
     if is_there {
-        findings.push(procedures::examine(session, &options.table).await?);
+        let procedures = procedures::examine(session, &options.table).await;
+        findings.push(procedures.unwrap_or_else(|error| Finding::unknown("procedures", &error)));
     }
-    findings.push(snapshot(session, snapshot_max).await?);
+    findings.push(snapshot(session, snapshot_max).await.unwrap_or_else(|error| Finding::unknown("snapshot", &error)));
     // An error while closing changes nothing: all answers are there.
     let _ = connection.close().await;
     Ok(())
@@ -125,7 +113,7 @@ async fn snapshot(session: &mut Session<'_>, longest: Duration) -> Result<Findin
     const CHECK: &str = "snapshot";
     let holder = match session.rows::<SnapshotHolder>(fill!(session.sql.oldest_snapshot)).await {
         Err(error) if answer(&error).is_some_and(|answer| answer.number() == PRIVILEGE_LACKING) => {
-            return Ok(Finding::ok(CHECK, "not checked: only the PROCESS privilege shows open transactions"));
+            return Ok(Finding::warn(CHECK, "this account can't see open transactions", "grant process on *.* to it"));
         }
         holders => holders?.pop(),
     };

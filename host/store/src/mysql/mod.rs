@@ -37,13 +37,12 @@ crate::statement::statements! {
     lock let_go hold write_turns forget_keys
     depth unorder unorder_keys
     span few_messages phases undelivered choose discard finished purge oldest_snapshot
-    new_copy copy_dedup_key free_dedup_keys publish_copies publish_draft save saved may_insert
+    new_copy copy_dedup_key free_dedup_keys publish_copies publish_draft save saved
     scan scope matches has_header contains add_tallies
     old_replacements
     sleepers lock_sleepers held_first_attempts
     requeue
     versions enable_features record lock_migrations procedure_comment record_revision recorded_revision copy_grants
-    endpoint_grant
     poll identity
-    invalid_topic doctor_server doctor_rights doctor_record_rights catalog
+    invalid_topic doctor_server catalog
 }

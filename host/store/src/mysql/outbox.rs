@@ -61,10 +61,7 @@ impl DeliveryStore for MySql {
     }
 
     async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
-        let table = self.table.clone();
-        self.people
-            .run(move |session| Box::pin(privileges::missing(session, fill!(session.sql.may_insert), "insert", table)))
-            .await
+        crate::privileges::missing(self, crate::Feature::FollowUps).await
     }
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {

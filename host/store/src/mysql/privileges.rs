@@ -1,9 +1,10 @@
 //! Finds missing privileges by trying a statement, since the grant tables don't show those that come from roles.
 
-use outboxd_core::backquoted;
+use sqlx::mysql::MySqlDatabaseError;
 
-use super::literal::{Sql, fill};
+use super::literal::fill;
 use super::session::{Session, answer};
+use crate::error::MYSQL_TABLE_MISSING;
 use crate::text::Text;
 
 /// The error numbers for a missing privilege on a table, on a column, and on the server.
@@ -11,23 +12,30 @@ pub(super) const TABLE_ACCESS_DENIED: u16 = 1142;
 const COLUMN_ACCESS_DENIED: u16 = 1143;
 pub(super) const PRIVILEGE_LACKING: u16 = 1227;
 
-/// Runs `probe`, which changes no row. If it is denied, returns the statement that grants `privileges` on `table`.
-pub(super) async fn missing(
+/// Tries each privilege with a statement that changes no row, and returns the account if one is denied.
+pub(super) async fn role_that_lacks(
     session: &mut Session<'_>,
-    probe: Sql,
     privileges: &'static str,
     table: String,
+    column: &'static str,
 ) -> sqlx::Result<Option<String>> {
-    let is_denied = |error: &sqlx::Error| {
-        answer(error).is_some_and(|answer| [TABLE_ACCESS_DENIED, COLUMN_ACCESS_DENIED].contains(&answer.number()))
-    };
     // Even a write of no rows can reach a replica's binary log.
     session.require_writable();
-    match session.change(probe).await {
-        Err(error) if is_denied(&error) => {}
-        tried => return tried.map(|_| None),
+    for privilege in privileges.split(", ") {
+        let probe = match privilege {
+            "insert" => "insert ignore into ?1 (?2) select null from dual where false",
+            "update" => "update ?1 set ?2 = ?2 where false",
+            "delete" => "delete from ?1 where false",
+            _ => "select ?2 from ?1 where false",
+        };
+        session.queue(fill!(probe, fill!(table), fill!(column)));
+    }
+    let Err(error) = session.send_raw().await else { return Ok(None) };
+    match answer(&error).map(MySqlDatabaseError::number) {
+        Some(TABLE_ACCESS_DENIED | COLUMN_ACCESS_DENIED) => {}
+        Some(MYSQL_TABLE_MISSING) => return Ok(None),
+        _ => return Err(error),
     }
     let (Text(account),) = session.row::<(Text,)>(fill!("select current_user()")).await?;
-    let (user, host) = account.rsplit_once('@').unwrap_or((&account, "%"));
-    Ok(Some(format!("grant {privileges} on {table} to {}@{}", backquoted(user), backquoted(host))))
+    Ok(Some(account))
 }

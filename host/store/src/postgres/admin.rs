@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_core::{MessageId, State};
+use outboxd_core::{MessageId, State, quoted};
 use serde_json::json;
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::{AssertSqlSafe, FromRow, Row as _};
@@ -16,6 +16,7 @@ use crate::admin::purge::Undeletable;
 use crate::admin::record_rows::scanned;
 use crate::admin::replay::{checkpoints_deleted, requeue_json};
 use crate::database::{AnyRow, Database, Parameter, Query, Reader, query};
+use crate::privileges::{Need, Object, Privileges};
 use crate::refusals::Refusals;
 use crate::row::{SummaryRow, count};
 use crate::statement::{CommonStatements, Statement};
@@ -166,8 +167,21 @@ impl Database for Postgres {
         Err(StoreError::Broken(problem.into()))
     }
 
-    async fn endpoint_grant(&self) -> Result<Option<String>, StoreError> {
-        Ok(self.rows(query!(self.sql.endpoint_grant)).await?.pop().map(|(grant,)| grant))
+    fn privileges(&self) -> Option<&Privileges> {
+        Some(&self.privileges)
+    }
+
+    async fn role_that_lacks(&self, need: &Need) -> Result<Option<String>, StoreError> {
+        let schema = self.privileges.table.schema_or_default();
+        let name = |suffix| format!("{}.{}", quoted(schema), quoted(&self.privileges.name(suffix)));
+        let (kind, name) = match need.object {
+            Object::Table { name: suffix, .. } => ("table", name(suffix)),
+            Object::Sequence(suffix) => ("sequence", name(suffix)),
+            Object::Function(suffix) => ("function", name(suffix)),
+            Object::Schema => ("schema", quoted(schema)),
+            Object::Procedure(_) | Object::Server => return Ok(None),
+        };
+        Ok(self.rows(query!(self.sql.lacks_privilege, kind, name, need.privileges)).await?.pop().map(|(role,)| role))
     }
 
     async fn snapshot_holder(&self) -> Result<Option<SnapshotHolder>, StoreError> {

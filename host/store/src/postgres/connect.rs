@@ -17,7 +17,7 @@ use crate::refusals::Refusals;
 use crate::servers::poll::Member;
 use crate::wake::Signal;
 use crate::way::Way;
-use crate::{OnDelivered, StoreError, StoreOptions};
+use crate::{OnDelivered, Privileges, StoreError, StoreOptions};
 
 /// The outbox in PostgreSQL. Groups of connections keep slow claims, handlers' checkpoints and people's commands from
 /// delaying settles and renewals; the listener and the vacuum have one connection each.
@@ -28,6 +28,7 @@ pub(crate) struct Postgres {
     pub(crate) settles: Group,
     pub(crate) checkpoints: Group,
     pub(crate) people: Group,
+    pub(crate) privileges: Privileges,
     pub(crate) payload_max: i64,
     pub(crate) on_delivered: OnDelivered,
     pub(crate) signal: Arc<Signal>,
@@ -78,6 +79,7 @@ impl Postgres {
             settles: group(options, Purpose::Settles),
             checkpoints: group(options, Purpose::Checkpoints),
             people: group(options, Purpose::People),
+            privileges: Privileges::postgres(options, options.shard.is_some()),
             payload_max: i64::try_from(options.payload_max).unwrap_or(i64::MAX),
             on_delivered: options.on_delivered,
             signal,

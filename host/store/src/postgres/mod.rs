@@ -45,13 +45,13 @@ crate::statement::statements! {
     claim_by_key window_start read_turns write_turns free_discarded unorder
     sleep awake poll
     discard purge_delivered purge_dead
-    publish_copies publish_drafts save saved forget_checkpoints missing_insert
+    publish_copies publish_drafts save saved forget_checkpoints lacks_privilege
     scan scan_failures add_tallies
     long_lease
     sleepers wake_sleepers held_first_attempts
     requeue requeue_checkpoints payload_is_bytea
     versions enable_features record
-    endpoint_grant endpoints_hidden endpoint_index endpoint_index_invalid key_index
+    endpoints_hidden endpoint_index endpoint_index_invalid key_index
     vacuum vacuum_pages
     was_emptied
     columns catalog details routine_settings outdated row_security sequence advance_sequence unpublished_columns relays doctor_server doctor_table oldest_snapshot

@@ -68,8 +68,7 @@ impl DeliveryStore for Postgres {
     }
 
     async fn missing_insert(&self) -> Result<Option<String>, StoreError> {
-        let query = sqlx::query_scalar(AssertSqlSafe(self.sql.missing_insert.clone())).persistent(false);
-        self.people.run(move |connection| Box::pin(query.fetch_optional(connection))).await
+        crate::privileges::missing(self, crate::Feature::FollowUps).await
     }
 
     async fn wait_for_work(&self, at_most: Duration) -> Wake {

@@ -39,22 +39,15 @@ pub async fn examine_cluster(options: &StoreOptions, colocate_with: &TableName) 
     })
 }
 
-/// Examines a shard, or a plain outbox beside Citus. Returns nothing on a database without Citus.
+/// Examines a plain outbox beside Citus. Returns nothing for a shard, and on a database without Citus.
 pub(crate) async fn examine(
     connection: &mut PgConnection,
     options: &StoreOptions,
 ) -> Result<Option<Finding>, StoreError> {
-    let names = names(&options.table);
     if options.shard.is_some() {
-        let missing = sqlx::query_scalar(AssertSqlSafe(names.write_into(include_str!("sql/missing_execute.sql"))));
-        let grant: Option<String> = missing.persistent(false).fetch_optional(connection).await?;
-        return Ok(Some(match grant {
-            Some(grant) => {
-                Finding::fail(CHECK, "this role cannot lock shards", format!("on the coordinator, run: {grant}"))
-            }
-            None => Finding::ok(CHECK, "this role may lock shards"),
-        }));
+        return Ok(None);
     }
+    let names = names(&options.table);
     let has_citus =
         sqlx::query_scalar("select has_table_privilege(to_regclass('pg_dist_partition'), 'select') is true");
     if !has_citus.persistent(false).fetch_one(&mut *connection).await? {

@@ -11,7 +11,7 @@ use crate::statement::Names;
 use crate::table::literal;
 
 /// Each slot with its SQL on plain PostgreSQL and on a shard.
-const SLOTS: [(&str, &str, &str); 16] = [
+const SLOTS: [(&str, &str, &str); 15] = [
     // A key's row has the tenant of its messages, so that a split keeps them together.
     ("tenant", "", "tenant, "),
     ("and_tenant", "", ", tenant"),
@@ -31,9 +31,8 @@ const SLOTS: [(&str, &str, &str); 16] = [
     ("tally_tenant", "", "(select coalesce((select tenant from {tallies} limit 1), {any_tenant})), "),
     // A move waits only for the WAL that is written, so it could miss a claim that committed asynchronously.
     ("without_flush", include_str!("../sql/without_flush.sql"), "true"),
-    // Only Citus can write all copies of a reference table, and knows the privileges.
+    // Only Citus can write all copies of a reference table.
     ("control_everywhere", "{control}", "{distributed_control}"),
-    ("distributed_literal", "{table_literal}", "{distributed_table_literal}"),
 ];
 
 /// The slots for the values of `{tenant_and_seq}`, with the SQL of a new message's tenant, topic, key and position.
@@ -73,7 +72,6 @@ fn qualified(table: &TableName, name: &str) -> String {
 
 fn names_in(table: &TableName, shard: &Shard) -> Names {
     let mut names = names(table);
-    names.set("distributed_table_literal", literal(&qualified(table, table.table())));
     names.set("distributed_control", qualified(table, &table.derived("control")));
     names.set("shard", shard.id.to_string());
     // Producers cannot cancel.
@@ -134,7 +132,6 @@ pub(crate) fn of_shard(table: &TableName, shard: &Shard) -> Statements {
         &mut common.endpoint_delete,
         &mut common.endpoint_counts,
         &mut common.pause_key,
-        &mut sql.endpoint_grant,
     ] {
         statement.replace("select {unsupported}('customer endpoints')");
     }

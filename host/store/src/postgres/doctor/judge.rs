@@ -7,7 +7,7 @@ use super::super::migrate::SERVER_MIN;
 use super::{Server, Table, Vacuums};
 use crate::SnapshotHolder;
 use crate::admin::spoken;
-use crate::doctor::{Finding, GRANTS};
+use crate::doctor::Finding;
 
 pub(super) fn server(server: &Server, took: Duration) -> Finding {
     const CHECK: &str = "database";
@@ -70,14 +70,6 @@ pub(super) fn notify_queue(server: &Server) -> Finding {
     }
 }
 
-pub(super) fn privileges(table: &Table) -> Finding {
-    const CHECK: &str = "privileges";
-    match &table.missing_privileges[..] {
-        [] => Finding::ok(CHECK, "this role has all the privileges that a relay needs"),
-        missing => Finding::fail(CHECK, format!("this role lacks {}", missing.join(", ")), GRANTS),
-    }
-}
-
 pub(super) fn unused(table: &Table) -> Finding {
     const CHECK: &str = "unused indexes";
     match &table.unused_indexes[..] {
@@ -119,7 +111,7 @@ pub(super) fn vacuum(server: &Server, table: &Table, relays: Vacuums) -> Finding
         let advice = format!("see \"snapshot\" for a transaction that blocks vacuum; else vacuum the table{lacking}");
         return Finding::warn(CHECK, found, advice);
     }
-    Finding::ok(CHECK, found)
+    if relays == Vacuums::Unknown { Finding::warn(CHECK, found, "try again") } else { Finding::ok(CHECK, found) }
 }
 
 pub(super) fn snapshot(holder: Option<&SnapshotHolder>, sees_all: bool, longest: Duration) -> Finding {
@@ -210,7 +202,6 @@ mod tests {
             autovacuum: true,
             missing_indexes: vec![],
             unused_indexes: vec![],
-            missing_privileges: vec![],
         };
         let advice = |relays| vacuum(&sound(), &table, relays).advice.expect("advice");
 

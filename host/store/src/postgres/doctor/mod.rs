@@ -19,7 +19,7 @@ use super::session::Session;
 use super::settings::{self, Purpose};
 use super::{citus, notices, sequence, session};
 use crate::connections::Writable as _;
-use crate::doctor::{Finding, GRANTS, clock, compared, shard_indexes};
+use crate::doctor::{Finding, clock, compared, shard_indexes};
 use crate::from_row::from_row;
 use crate::objects::Kind;
 use crate::statement::Names;
@@ -56,7 +56,6 @@ from_row! {
         autovacuum: bool,
         missing_indexes: Vec<String>,
         unused_indexes: Vec<String>,
-        missing_privileges: Vec<String>,
     }
 }
 
@@ -134,13 +133,19 @@ async fn look(
     findings.extend(judge::encoding(&server));
     findings.push(clock(server.now_ms, asked, answered));
     findings.push(pooler);
-    findings.extend(within(probes::full_disk(connection)).await.unwrap_or_default());
+    findings.extend(
+        within(probes::full_disk(connection)).await.unwrap_or_else(|error| Some(Finding::unknown("disk", &error))),
+    );
     findings.push(judge::notify_queue(&server));
     findings.push(probes::listener(connection, options, server.listeners).await);
 
     let mut compared = compared(within(inspect(connection, &options.table)).await).into_iter();
     findings.extend(compared.next());
-    findings.extend(within(notices::look(connection, options)).await.unwrap_or_default());
+    findings.extend(
+        within(notices::look(connection, options))
+            .await
+            .unwrap_or_else(|error| vec![Finding::unknown("access", &error)]),
+    );
     let (own, unquoted) = (
         OBJECTS.iter().filter(|one| one.kind == Kind::Index && one.table == "{table}"),
         Names::unquoted(&options.table),
@@ -163,10 +168,13 @@ async fn look(
     .await;
     match table {
         Ok(Some(table)) => {
-            findings.push(judge::privileges(&table));
-            // An error here is a missing privilege, which is reported above.
-            if let Ok(Some((given, highest))) = within(session::ask(connection, sql.sequence.clone())).await {
-                findings.push(sequence::judge(given, highest, &names.write_into("{seq}")));
+            match within(session::ask(connection, sql.sequence.clone())).await {
+                Ok(Some((given, highest))) => {
+                    findings.push(sequence::judge(given, highest, &names.write_into("{seq}")))
+                }
+                // Citus has no sequence, and a relay's role doesn't have to read it.
+                Ok(None) | Err(StoreError::Broken(_)) => {}
+                Err(error) => findings.push(Finding::unknown("sequence", &error)),
             }
             findings.extend(if options.shard.is_some() {
                 Some(shard_indexes(&table.missing_indexes))
@@ -184,9 +192,7 @@ async fn look(
         }
         // The check of the schema reports the missing table.
         Ok(None) => {}
-        // The role may lack the privilege to use the table's schema.
-        Err(StoreError::Broken(error)) => findings.push(Finding::fail("privileges", error, GRANTS)),
-        Err(error) => return Err(error),
+        Err(error) => findings.push(Finding::unknown("vacuum", &error)),
     }
     let holder: Option<SnapshotHolder> = match within(session::ask(connection, sql.oldest_snapshot.clone())).await {
         // The outbox is missing, or this role may not read it.

@@ -30,24 +30,7 @@ select
             and ic.oid is distinct from to_regclass({schema_literal} || '.' || {key_index_literal})
             and si.idx_scan = 0
             and coalesce(s.n_tup_ins, 0) >= 1000
-    ) as unused_indexes,
-    -- Missing objects are left out: the check of the schema reports them.
-    array(
-        select object || ' (' || privilege || ')'
-        from (
-            values
-                ({table_literal}, array['select', 'update', 'delete']),
-                ({control_literal}, array['select', 'insert', 'update', 'delete']),
-                ({keys_literal}, array['select', 'insert', 'update', 'delete']),
-                ({sleepers_literal}, array['select', 'insert', 'update', 'delete']),
-                ({versions_literal}, array['select'])
-        ) as needed (object, privileges)
-        cross join unnest(privileges) as privilege
-        where not has_table_privilege(to_regclass(object), privilege)
-        union all
-        select {asleep_literal} || ' (update)'
-        where not has_sequence_privilege(to_regclass({asleep_literal}), 'update')
-    ) as missing_privileges
+    ) as unused_indexes
 from pg_class as c
 left join pg_stat_all_tables as s on s.relid = c.oid
 where c.oid = to_regclass({table_literal})

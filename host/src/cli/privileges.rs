@@ -1,0 +1,64 @@
+//! `outboxd privileges`: prints the `grant` statements that this configuration and these manifests need.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use outboxd_store::{Feature, Privileges};
+
+use super::doctor::manifests::Folder;
+use super::options::Global;
+use super::{outbox, output, settings};
+use crate::config::{Overrides, Purpose, WrongSettings};
+use crate::daemon::outbox_options;
+
+#[derive(Debug, Args)]
+pub struct PrivilegesArgs {
+    /// Role of the relays. On MySQL, write USER or USER@HOST
+    #[arg(long, value_name = "ROLE")]
+    relay: Option<String>,
+    /// Role of the application that publishes
+    #[arg(long, value_name = "ROLE")]
+    producer: Option<String>,
+    /// Role of the application that manages customer endpoints, and can read their secrets
+    #[arg(long, value_name = "ROLE")]
+    manager: Option<String>,
+    /// Plugin directory [default: plugins]
+    #[arg(long, value_name = "DIR", env = "OUTBOXD_PLUGINS", hide_env_values = true)]
+    plugins: Option<PathBuf>,
+}
+
+pub async fn privileges(global: &Global, mut args: PrivilegesArgs) -> anyhow::Result<()> {
+    if [&args.relay, &args.producer, &args.manager].iter().all(|role| role.is_none()) {
+        args.relay = Some("relay".into());
+        args.producer = Some("producer".into());
+    }
+    let overrides = Overrides { plugins: args.plugins, ..Overrides::default() };
+    let settings = settings::load_all(global, overrides, Purpose::Outbox)?;
+    let config = &settings.config;
+    let cluster = outbox::cluster(config);
+    let outbox = match cluster {
+        Some(cluster) => cluster.coordinator.clone(),
+        None => outbox::one(global).await?.1,
+    };
+    let Some(privileges) = Privileges::of(&outbox_options(config, &outbox)?, cluster.is_some())? else {
+        return Err(WrongSettings::one("SQLite has no roles; pass --database postgres:// or mysql://".to_owned()));
+    };
+    let folder = Folder::read(config);
+    if let Some(why) = folder.why_incomplete(config) {
+        output::note(&format!("the relay may need more: {why}"));
+    }
+    let of_relay = [&Feature::OF_EVERY_RELAY[..], &folder.features(&outbox, &settings.limits)].concat();
+    for (role, features) in [
+        (args.relay, &of_relay[..]),
+        (args.producer, &[Feature::Publishing, Feature::Cancelling]),
+        (args.manager, &[Feature::Publishing, Feature::ManagingEndpoints]),
+    ] {
+        for (role, feature) in role.iter().flat_map(|role| features.iter().map(move |feature| (role, feature))) {
+            let grants = privileges.grants(*feature, role);
+            if !grants.is_empty() {
+                output::line(format!("-- For {}\n{};", feature.purpose(), grants.join(";\n")));
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,215 @@
+//! The one list of the privileges that each feature needs. `outboxd privileges` prints it, and `doctor` and the errors compare a
+//! role with it.
+
+use outboxd_core::{DatabaseKind, TableName, backquoted};
+use sqlx::MySqlConnection;
+
+use crate::connector::Driver as _;
+use crate::database::Database;
+use crate::table::plain_or_quoted;
+use crate::{StoreError, StoreOptions, connect};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    Delivery,
+    Records,
+    ReplaceKeys,
+    OldTransactions,
+    FollowUps,
+    Schedules,
+    Endpoints,
+    SharedLimits,
+    Publishing,
+    Cancelling,
+    ManagingEndpoints,
+}
+
+impl Feature {
+    /// What every relay is granted. It delivers with only the first.
+    pub const OF_EVERY_RELAY: [Feature; 4] = [Delivery, Records, ReplaceKeys, OldTransactions];
+
+    pub fn purpose(self) -> &'static str {
+        match self {
+            Delivery => "delivery",
+            Records => "the audit log and the charts",
+            ReplaceKeys => "purging replace keys",
+            OldTransactions => "reporting long-running transactions",
+            FollowUps => "publishing copies, follow-ups, ticks and dead-letter events",
+            Schedules => "schedules",
+            Endpoints => "customer endpoints",
+            SharedLimits => "shared limits",
+            Publishing => "publishing",
+            Cancelling => "cancelling and replacing",
+            ManagingEndpoints => "managing endpoints",
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    Postgres,
+    Citus,
+    MySql,
+}
+
+/// A name is the suffix after the outbox's own.
+#[derive(Clone, Copy)]
+pub(crate) enum Object {
+    /// MySQL's test of a privilege needs one of the table's columns.
+    Table {
+        name: &'static str,
+        column: &'static str,
+    },
+    Sequence(&'static str),
+    Function(&'static str),
+    Procedure(&'static str),
+    Schema,
+    Server,
+}
+
+pub(crate) struct Need {
+    feature: Feature,
+    dialects: &'static [Dialect],
+    pub(crate) privileges: &'static str,
+    pub(crate) object: Object,
+}
+
+use Dialect::{Citus, MySql, Postgres};
+use Feature::*;
+use Object::{Function, Procedure, Schema, Sequence, Server, Table};
+
+const EVERYWHERE: &[Dialect] = &[Postgres, Citus, MySql];
+const ALL: &str = "select, insert, update, delete";
+const MESSAGES: Object = Table { name: "", column: "topic" };
+const CONTROL: Object = Table { name: "control", column: "topic" };
+const VERSIONS: Object = Table { name: "versions", column: "version" };
+const AUDIT_LOG: Object = Table { name: "interventions", column: "changed" };
+const REPLACEMENTS: Object = Table { name: "replacements", column: "topic" };
+const ENDPOINTS: Object = Table { name: "endpoints", column: "state" };
+
+const fn need(feature: Feature, dialects: &'static [Dialect], privileges: &'static str, object: Object) -> Need {
+    Need { feature, dialects, privileges, object }
+}
+
+#[rustfmt::skip]
+const NEEDS: &[Need] = &[
+    need(Delivery, &[Postgres, Citus], "usage", Schema),
+    need(Delivery, EVERYWHERE, "select, update, delete", MESSAGES),
+    need(Delivery, &[Postgres, Citus], ALL, CONTROL),
+    need(Delivery, &[MySql], "select, insert, delete", CONTROL),
+    need(Delivery, EVERYWHERE, ALL, Table { name: "keys", column: "head" }),
+    need(Delivery, &[Postgres], ALL, Table { name: "sleepers", column: "" }),
+    need(Delivery, EVERYWHERE, "select", VERSIONS),
+    need(Delivery, &[Postgres], "update", Sequence("asleep")),
+    need(Delivery, &[Citus], "execute", Function("lock_shard")),
+    need(Records, &[Postgres, Citus], ALL, AUDIT_LOG),
+    need(Records, &[MySql], "select, insert, update", AUDIT_LOG),
+    need(Records, EVERYWHERE, ALL, Table { name: "tallies", column: "topic" }),
+    need(ReplaceKeys, &[Postgres, MySql], "select, delete", REPLACEMENTS),
+    need(OldTransactions, &[Postgres, Citus], "pg_read_all_stats", Server),
+    need(OldTransactions, &[MySql], "process on *.*", Server),
+    need(FollowUps, EVERYWHERE, "insert", MESSAGES),
+    need(Schedules, &[Postgres, MySql], "select, insert, update", Table { name: "schedules", column: "last_tick_ms" }),
+    need(Endpoints, &[Postgres, MySql], ALL, ENDPOINTS),
+    need(SharedLimits, EVERYWHERE, "select, insert, update", Table { name: "limits", column: "revision" }),
+
+    need(Publishing, &[Postgres, Citus], "usage", Schema),
+    need(Publishing, EVERYWHERE, "select, insert", MESSAGES),
+    need(Publishing, &[MySql], "select", VERSIONS),
+    need(Publishing, &[MySql], "execute", Procedure("publish")),
+    need(Publishing, &[MySql], "execute", Procedure("publish_with")),
+    need(Publishing, &[MySql], "execute", Procedure("publish_binary")),
+    need(Cancelling, &[Postgres, MySql], "update (dedup_key), delete", MESSAGES),
+    need(Cancelling, &[Postgres, MySql], "select, insert", CONTROL),
+    need(Cancelling, &[Postgres, MySql], "select, insert, update", REPLACEMENTS),
+    need(Cancelling, &[MySql], "execute", Procedure("cancel")),
+    need(Cancelling, &[MySql], "execute", Procedure("cancel_id")),
+    need(Cancelling, &[MySql], "execute", Procedure("replace")),
+    need(ManagingEndpoints, &[Postgres, MySql], ALL, ENDPOINTS),
+    need(ManagingEndpoints, &[MySql], "select", Table { name: "endpoint_deliveries", column: "" }),
+    need(ManagingEndpoints, &[MySql], "execute", Procedure("endpoint_add")),
+    need(ManagingEndpoints, &[MySql], "execute", Procedure("endpoint_update")),
+    need(ManagingEndpoints, &[MySql], "execute", Procedure("endpoint_rotate")),
+    need(ManagingEndpoints, &[MySql], "execute", Procedure("endpoint_disable")),
+    need(ManagingEndpoints, &[MySql], "execute", Procedure("endpoint_enable")),
+    need(ManagingEndpoints, &[MySql], "execute", Procedure("endpoint_delete")),
+    need(ManagingEndpoints, &[MySql], "execute", Procedure("endpoint_test")),
+];
+
+/// Writes the `grant` statements for one outbox.
+#[derive(Clone)]
+pub struct Privileges {
+    dialect: Dialect,
+    pub(crate) table: TableName,
+    /// On MySQL it may be the URL's database.
+    schema: Option<String>,
+}
+
+impl Privileges {
+    /// Returns `None` for SQLite, which has no roles.
+    pub fn of(options: &StoreOptions, is_citus: bool) -> Result<Option<Privileges>, StoreError> {
+        Ok(match connect::kind(&options.url)? {
+            DatabaseKind::Postgres => Some(Privileges::postgres(options, is_citus)),
+            DatabaseKind::MySql => Some(Privileges::mysql(options)),
+            DatabaseKind::Sqlite => None,
+        })
+    }
+
+    pub(crate) fn postgres(options: &StoreOptions, is_citus: bool) -> Privileges {
+        let dialect = if is_citus { Citus } else { Postgres };
+        Privileges { dialect, table: options.table.clone(), schema: options.table.schema().map(Into::into) }
+    }
+
+    pub(crate) fn mysql(options: &StoreOptions) -> Privileges {
+        let of_url = || Some(MySqlConnection::servers(&options.url).ok()?.first()?.options.get_database()?.to_owned());
+        let schema = options.table.schema().map(Into::into).or_else(of_url);
+        Privileges { dialect: MySql, table: options.table.clone(), schema }
+    }
+
+    /// Returns the statements that let `role` use a feature. On MySQL, the role may end with `@HOST`.
+    pub fn grants(&self, feature: Feature, role: &str) -> Vec<String> {
+        self.needs(feature).map(|need| self.grant(need, role)).collect()
+    }
+
+    fn needs(&self, feature: Feature) -> impl Iterator<Item = &'static Need> {
+        // Everyone may use the default schema, unless that was revoked.
+        let applies = |need: &Need| self.schema.is_some() || !matches!(need.object, Schema);
+        NEEDS
+            .iter()
+            .filter(move |need| need.feature == feature && need.dialects.contains(&self.dialect) && applies(need))
+    }
+
+    /// Returns an object's name without quotes and without its schema.
+    pub(crate) fn name(&self, suffix: &str) -> String {
+        if suffix.is_empty() { self.table.table().into() } else { self.table.derived(suffix) }
+    }
+
+    fn grant(&self, need: &Need, role: &str) -> String {
+        let quote = if self.dialect == MySql { backquoted } else { plain_or_quoted };
+        let schema = self.schema.as_deref().map(quote);
+        let name = |suffix| Vec::from_iter(schema.iter().cloned().chain([quote(&self.name(suffix))])).join(".");
+        let object = match need.object {
+            Table { name: suffix, .. } => format!(" on {}", name(suffix)),
+            Sequence(suffix) => format!(" on sequence {}", name(suffix)),
+            Function(suffix) => format!(" on function {}", name(suffix)),
+            Procedure(suffix) => format!(" on procedure {}", name(suffix)),
+            Schema => format!(" on schema {}", schema.as_deref().unwrap_or_default()),
+            Server => String::new(),
+        };
+        let role = match (self.dialect, role.rsplit_once('@').unwrap_or((role, "%"))) {
+            (MySql, (user, host)) => format!("{}@{}", quote(user), quote(host)),
+            _ => quote(role),
+        };
+        format!("grant {}{object} to {role}", need.privileges)
+    }
+}
+
+/// Returns the statements that this connection's role still needs for a relay's feature, or `None` if it lacks nothing.
+pub(crate) async fn missing(database: &impl Database, feature: Feature) -> Result<Option<String>, StoreError> {
+    let Some(privileges) = database.privileges() else { return Ok(None) };
+    let mut grants = Vec::new();
+    for need in privileges.needs(feature) {
+        grants.extend(database.role_that_lacks(need).await?.map(|role| privileges.grant(need, &role)));
+    }
+    Ok((!grants.is_empty()).then(|| grants.join("; ")))
+}

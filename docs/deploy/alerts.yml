@@ -171,3 +171,12 @@ groups:
         annotations:
           summary: "a transaction, standby or slot has blocked vacuum for {{ $value | humanizeDuration }}, so the table grows; see: outboxd doctor"
           page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'
+      - alert: OutboxdProblem
+        # Every problem on a relay's list, except a pause and those that have an alert above.
+        expr: >-
+          outboxd_problems{kind!~"paused|database|stopped|discovery|notifications|snapshot|schedules|parked|unrouted|late|blocked-keys|dead-letters|failing"} > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "relay {{ $labels.instance }} has a problem ({{ $labels.kind }}); see: outboxd doctor --admin {{ $labels.instance }}"
+          page: '{{ or $externalLabels.outbox_page "http://127.0.0.1:8787" }}/'

@@ -193,6 +193,9 @@ fn each_alert_fires_when_its_condition_happens_and_not_before() {
     prometheus.scrape(&[&main, &other]);
     prometheus.expect("OutboxDown DiscoveryFailing NamesSkipped ScheduleStopped");
 
+    std::fs::write(fleet.plugins().join("invalid.wasm"), "no component").unwrap();
+    prometheus.expect("Problem");
+
     main.kill();
     prometheus.expect("Down");
     prometheus.scrape(&[]);

@@ -129,7 +129,7 @@ fn what_waits_for_a_person_is_told(stage: Stage) {
     stage.outboxd(&["messages", "discard", &id]).ok();
     stage.outboxd(&["pause", "invoices"]).ok();
 
-    assert_says(&finding(&stage, "messages"), "warn", "dead letters: 1, paused topics: 1", "outboxd stats");
+    assert_says(&finding(&stage, "messages"), "warn", "invoices is paused. verbs has 1 dead letter.", "outboxd stats");
 }
 
 #[test]
@@ -445,11 +445,13 @@ fn a_relay_that_listens_is_seen_and_a_role_that_lacks_a_right_is_told_which() {
     );
     let lacking = as_role(&stage, "relay_lacking");
     let lacking = |check| finding_with(&stage, check, &["--database", &lacking]);
-    assert_says(&lacking("schema"), "fail", "permission denied for table outbox_versions", "docs/reference/sql.md");
-    let lacking = lacking("privileges");
-    assert_says(&lacking, "fail", "\"outbox_versions\" (select)", "docs/reference/sql.md");
-    assert_says(&lacking, "fail", "\"outbox_sleepers\" (insert)", "grant");
-    assert_says(&lacking, "fail", "\"outbox\" (delete)", "grant");
+    assert_says(&lacking("schema"), "fail", "permission denied for table outbox_versions", "outboxd privileges");
+    assert_says(&lacking("messages"), "warn", "could not be checked: permission denied", "");
+    assert_says(&lacking("retention"), "ok", "delivered messages are kept", "");
+    let missing = lacking("privileges");
+    assert_says(&missing, "fail", "for delivery", "grant select on outbox_versions to relay_lacking");
+    execute(&stage.database, missing["advice"].as_str().unwrap().strip_prefix("run: ").unwrap());
+    assert_says(&lacking("privileges"), "warn", "purging replace keys", "outbox_replacements");
 }
 
 #[test]
@@ -460,7 +462,7 @@ fn a_role_that_may_not_enter_the_tables_schema_is_told_so_and_the_rest_is_examin
     let outside = as_role(&stage, "relay_outside");
     let outside = |check| finding_with(&stage, check, &["--database", &outside, "--table", "public.outbox"]);
 
-    assert_says(&outside("schema"), "fail", "permission denied for schema public", "docs/reference/sql.md");
-    assert_says(&outside("privileges"), "fail", "permission denied for schema public", "docs/reference/sql.md");
+    assert_says(&outside("schema"), "fail", "permission denied for schema public", "outboxd privileges");
+    assert_says(&outside("privileges"), "fail", "permission denied for schema public", "outboxd privileges");
     assert_says(&outside("snapshot"), "ok", "", "");
 }

@@ -5,15 +5,20 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use outboxd_plugin::PluginInfo;
 use outboxd_relay::metrics::render_once;
 
+use crate::problems::RelayProblem;
+
 /// The most plugins without a live version that get series. A folder may have any number of broken files.
 const NOT_LIVE_MAX: usize = 1000;
 
-/// The plugins' series are computed for each scrape, so that a replaced version leaves none behind.
-pub fn render(metrics: &PrometheusHandle, plugins: &[PluginInfo]) -> String {
+/// The series of plugins and problems are computed for each scrape, so that a replaced version leaves none behind.
+pub fn render(metrics: &PrometheusHandle, plugins: &[PluginInfo], problems: &[RelayProblem]) -> String {
     metrics.run_upkeep();
     let (live, others): (Vec<_>, Vec<_>) = plugins.iter().partition(|plugin| plugin.is_live());
-    let of_plugins = render_once(|| live.into_iter().chain(others.into_iter().take(NOT_LIVE_MAX)).for_each(record));
-    outboxd_base::escape::metrics(&(metrics.render() + &of_plugins)).into_owned()
+    let current = render_once(|| {
+        live.into_iter().chain(others.into_iter().take(NOT_LIVE_MAX)).for_each(record);
+        problems.iter().for_each(|problem| gauge!("outboxd_problems", "kind" => problem.kind).increment(1));
+    });
+    outboxd_base::escape::metrics(&(metrics.render() + &current)).into_owned()
 }
 
 fn record(plugin: &PluginInfo) {

@@ -52,7 +52,8 @@ pub fn fleet_router(fleet: FleetAdmin) -> Router {
 }
 
 async fn metrics(State(fleet): State<FleetAdmin>) -> String {
-    crate::exposition::render(&fleet.metrics, &(fleet.plugins)())
+    let problems = crate::problems::of_fleet(&fleet, &fleet.outboxes.select(None));
+    crate::exposition::render(&fleet.metrics, &(fleet.plugins)(), &problems)
 }
 
 async fn ready(State(fleet): State<FleetAdmin>) -> (StatusCode, String) {

@@ -11,6 +11,8 @@ mod fleet;
 mod fleet_router;
 mod guard;
 mod prefix;
+#[doc(hidden)]
+pub mod problems;
 mod query;
 mod replays;
 mod schedules;
@@ -108,7 +110,7 @@ pub fn starting(metrics: PrometheusHandle) -> Router {
     const NOT_YET: &str = "not ready: the relay is starting; it waits for the database or loads plugins\n";
     Router::new()
         .route("/healthz", get(healthy))
-        .route("/metrics", get(|| async move { exposition::render(&metrics, &[]) }))
+        .route("/metrics", get(|| async move { exposition::render(&metrics, &[], &[]) }))
         .fallback(|| async { (StatusCode::SERVICE_UNAVAILABLE, NOT_YET) })
 }
 
@@ -163,5 +165,5 @@ async fn only_in_own_environment(
 
 async fn metrics(State(admin): State<Admin>) -> String {
     metrics::gauge!("outboxd_delivery_stopped").set(u8::from(admin.recent.why_stopped().is_some()));
-    exposition::render(&admin.metrics, &(admin.plugins)())
+    exposition::render(&admin.metrics, &(admin.plugins)(), &problems::of_relay(&admin))
 }

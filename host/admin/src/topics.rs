@@ -13,6 +13,7 @@ use crate::operations::activity::Activity;
 use crate::operations::causes::{self, Causes};
 use crate::operations::filter::Query;
 use crate::operations::traffic::Traffic;
+use crate::problems::TopicFacts;
 
 /// The longest wait for the sums of the fleet: the overview must come while the database hangs.
 const TALLIES_WITHIN: Duration = Duration::from_secs(2);
@@ -22,9 +23,11 @@ const TALLIES_WITHIN: Duration = Duration::from_secs(2);
 pub struct Topic {
     #[serde(flatten)]
     pub stats: TopicStats,
-    /// The counts above 100,000 may be estimates.
+    /// False until the first count has succeeded. The counts are then unknown, and their zeros mean nothing.
+    pub is_counted: bool,
+    /// The counts above 100,000 may be estimates. So may `dead`, if the whole outbox has that many.
     pub is_estimate: bool,
-    /// The counts are more than two minutes old, because counting fails or is slow.
+    /// The counts are unknown or more than two minutes old, because counting fails or is slow.
     pub is_stale: bool,
     /// No plugin of this relay handles the topic: its messages wait and spend no attempt.
     pub unrouted: bool,
@@ -33,15 +36,20 @@ pub struct Topic {
 }
 
 impl Topic {
-    fn new(stats: TopicStats, admin: &Admin) -> Self {
-        let route = admin.handlers.route(&stats.topic);
-        let parked = route.as_ref().is_some_and(Route::is_parked);
-        Topic {
-            is_estimate: stats.is_estimate(),
-            is_stale: admin.snapshot.load().is_stale(),
-            unrouted: route.is_none(),
-            parked,
-            stats,
+    /// Returns a function that adds what this relay knows to a topic's counts.
+    fn seen_by(admin: &Admin) -> impl Fn(TopicStats) -> Topic {
+        let snapshot = admin.snapshot.load_full();
+        let are_dead_estimated = TopicStats::are_dead_estimated(&snapshot.topics);
+        move |stats| {
+            let routing = routing(admin, &stats.topic);
+            Topic {
+                is_counted: snapshot.counted_at.is_some(),
+                is_estimate: are_dead_estimated || stats.is_estimate(),
+                is_stale: snapshot.is_stale(),
+                unrouted: routing.is_unrouted,
+                parked: routing.is_parked,
+                stats,
+            }
         }
     }
 
@@ -51,20 +59,29 @@ impl Topic {
     }
 }
 
+pub fn routing(admin: &Admin, topic: &str) -> TopicFacts {
+    let route = admin.handlers.route(topic);
+    TopicFacts {
+        is_parked: route.as_ref().is_some_and(Route::is_parked),
+        is_unrouted: route.is_none(),
+        has_failed: false,
+    }
+}
+
 /// Lists the topics by name.
 pub fn by_name(admin: &Admin) -> Vec<Topic> {
-    let snapshot = admin.snapshot.load();
-    snapshot.topics.iter().map(|stats| Topic::new(stats.clone(), admin)).collect()
+    admin.snapshot.load().topics.iter().cloned().map(Topic::seen_by(admin)).collect()
 }
 
 /// Lists the topics that need an operator most first: stuck ones, then those with dead letters, then those with the
 /// longest wait.
 pub fn by_need(admin: &Admin, activity: &Activity) -> Vec<Topic> {
     let mut topics = by_name(admin);
+    let seen = Topic::seen_by(admin);
     // A topic whose messages are deleted when they are delivered may have none in the outbox.
     for name in activity.topics.keys().filter(|name| !name.is_empty()) {
         if !topics.iter().any(|topic| topic.stats.topic == *name) {
-            topics.push(Topic::new(TopicStats { topic: name.clone(), ..TopicStats::default() }, admin));
+            topics.push(seen(TopicStats { topic: name.clone(), ..TopicStats::default() }));
         }
     }
     topics.sort_by_key(|topic| Reverse((topic.is_stuck(), topic.stats.dead_letters() > 0, topic.stats.oldest_due_ms)));

@@ -12,6 +12,8 @@ pub mod outage;
 pub mod platform;
 #[doc(hidden)]
 pub mod plugins;
+#[doc(hidden)]
+pub mod problems;
 pub mod redact;
 pub mod schedule;
 pub mod times;

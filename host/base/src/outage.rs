@@ -1,4 +1,4 @@
-//! Logs the start and the end of an outage, instead of a line for each failure.
+//! Logs the start and the end of an outage, instead of a line for each failure, and lists it as a problem meanwhile.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -6,23 +6,44 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::problems::Report;
+
 #[derive(Debug)]
 pub struct Outage {
     doing: String,
     since: Option<Instant>,
     failures: u32,
+    report: Option<Report>,
 }
 
 impl Outage {
     /// `doing` is the start of the log lines, for example "reaching the database".
     pub fn new(doing: impl Into<String>) -> Self {
-        Outage { doing: doing.into(), since: None, failures: 0 }
+        Outage { doing: doing.into(), since: None, failures: 0, report: None }
+    }
+
+    /// Like [`Outage::new`], but each failure is also reported.
+    #[doc(hidden)]
+    pub fn reported(report: Report, doing: impl Into<String>) -> Self {
+        Outage { report: Some(report), ..Outage::new(doing) }
+    }
+
+    /// Records a success or a failure.
+    #[doc(hidden)]
+    pub fn track<T>(&mut self, result: &Result<T, impl Display>) {
+        match result {
+            Ok(_) => self.over(),
+            Err(error) => _ = self.note(error),
+        }
     }
 
     /// Records a failure and returns the backoff delay, which doubles from 50 ms up to 1 s.
     pub fn note(&mut self, error: &dyn Display) -> Duration {
         let pause = Duration::from_millis(50).saturating_mul(1 << self.failures.min(8)).min(Duration::from_secs(1));
         self.failures = self.failures.saturating_add(1);
+        if let Some(report) = &self.report {
+            report.set(Some(format!("{} fails: {error}", self.doing)));
+        }
         if self.since.is_none() {
             self.since = Some(Instant::now());
             warn!("{} fails: {error}; retrying", self.doing);
@@ -33,6 +54,7 @@ impl Outage {
     /// Records a success, which ends the outage.
     pub fn over(&mut self) {
         if let Some(since) = self.since.take() {
+            self.report.iter().for_each(|report| report.set(None));
             info!(
                 "{} works again after {:.1} s and {} failures",
                 self.doing,

@@ -11,7 +11,6 @@ use outboxd_plugin::PluginHost;
 use outboxd_relay::maintenance::Cadence;
 use outboxd_relay::metrics::Recent;
 use outboxd_store::{Intervention, OutboxAdmin, StoreError};
-use tracing::debug;
 
 const EVERY: Duration = Duration::from_secs(10);
 
@@ -44,15 +43,19 @@ impl KeptErrors {
             is_running = cadence.next(EVERY, true).await;
         }
         let mut known = Vec::new();
+        let mut outage = cadence.outage("erasures", "looking for erased messages");
         // A relay that stops checks once more, because its last counts may bring an erased error back.
         while is_running || self.recent.refusal.environment.borrow().is_none() {
             let checked = self.check(&*store, clean_at_ms - SKEW_MS_MAX, &mut known).await;
-            let checked = checked.inspect_err(|error| debug!("cannot look for erasures: {error}"));
+            // Schema 4 has no audit log.
+            if !checked.as_ref().is_err_and(StoreError::is_missing_object) {
+                outage.track(&checked);
+            }
             if !is_running {
                 return;
             }
             let wait = if matches!(checked, Err(StoreError::Broken(_))) { MISSING_FOR } else { EVERY };
-            is_running = cadence.next(wait, true).await;
+            is_running = cadence.next(wait, checked.is_ok()).await;
         }
     }
 

@@ -3,12 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use outboxd_plugin::Holds;
+use outboxd_relay::maintenance::Cadence;
 use outboxd_store::{OutboxAdmin, Period, StoreError};
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
-use tracing::{debug, warn};
+use tokio::time::timeout;
+use tracing::warn;
+
+const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 pub struct KnownPlugins {
@@ -26,23 +30,21 @@ impl KnownPlugins {
     }
 
     /// Syncs after each scan of the folder, and after each activation.
-    pub async fn sync_until(mut self, end: CancellationToken) {
+    pub async fn sync_until(mut self, cadence: Cadence) {
         let mut changes = self.holds.subscribe();
-        self.sync().await;
-        while end.run_until_cancelled(changes.changed()).await.is_some() {
-            self.sync().await;
+        let mut outage = cadence.outage("deploys", "recording which plugins have loaded");
+        loop {
+            let synced = self.sync().await;
+            outage.track(&synced);
+            let wait = if synced.is_ok() { Duration::MAX } else { RETRY_AFTER };
+            if cadence.end.run_until_cancelled(timeout(wait, changes.changed())).await.is_none() {
+                return;
+            }
         }
     }
 
     /// Reads the record once, adds the plugins that are newly known, and logs those that are newly held.
-    pub async fn sync(&mut self) {
-        if let Err(error) = self.try_sync().await {
-            // The delivery loop reports an outage.
-            debug!("cannot record which plugins have loaded: {error}");
-        }
-    }
-
-    async fn try_sync(&mut self) -> Result<(), StoreError> {
+    pub async fn sync(&mut self) -> Result<(), StoreError> {
         if self.recorded.is_none() {
             self.recorded = Some(self.read().await?);
         }

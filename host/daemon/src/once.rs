@@ -14,7 +14,7 @@ use outboxd_relay::scheduler::Scheduler;
 use outboxd_store::{OutboxAdmin, StoreError, StoreOptions};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::delivery::Delivery;
 use super::environment::StampGuard;
@@ -68,16 +68,19 @@ pub(super) async fn deliver_due(
             return Ok((stopped, Ok(())));
         }
     }
-    if let Some(mut known) = outbox.known_plugins.clone() {
-        known.sync().await;
+    if let Some(mut known) = outbox.known_plugins.clone()
+        && let Err(error) = known.sync().await
+    {
+        warn!("cannot record which plugins have loaded: {error}");
     }
     let schedules = Vec::from_iter(handlers.schedules().into_iter().filter(is_own));
     let scheduled = Scheduler::of(outbox.name.clone()).publish_due(admin, &schedules).await;
     let stopped = deliver(relay, handlers, admin, shutdown).await.context("cannot deliver")?;
     outbox.recent.tallying.share(admin).await;
-    // A failure to count is ignored: everything that was due is delivered.
-    let topics = admin.bounded_stats().await.unwrap_or_default();
-    metrics::tell_unrouted(&topics, handlers, &mut HashSet::new());
+    match admin.bounded_stats().await {
+        Ok(topics) => metrics::tell_unrouted(&topics, handlers, &mut HashSet::new()),
+        Err(error) => warn!("cannot tell whether messages without a plugin are left: {error}"),
+    }
     Ok((stopped, scheduled.map(drop).context("cannot publish scheduled messages")))
 }
 

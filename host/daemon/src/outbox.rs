@@ -50,14 +50,15 @@ impl OpenOutbox {
         config: &Config,
     ) -> Self {
         let recent = Arc::<Recent>::default();
-        let for_plugins = StoreForPlugins { admin: store.admin.clone(), recent: recent.clone() };
+        let for_plugins = StoreForPlugins::new(store.admin.clone(), recent.clone());
         let _attached = plugins.attach(name.map(Into::into), Arc::new(for_plugins));
         let mut known_plugins = config
             .environment
             .clone()
             .map(|environment| KnownPlugins::new(store.admin.clone(), environment, plugins.holds().clone()));
         if let Some(known) = &mut known_plugins {
-            known.sync().await;
+            // Its task tries again, and reports a failure.
+            known.sync().await.ok();
         }
         OpenOutbox {
             errors: KeptErrors { recent: recent.clone(), plugins: plugins.clone() },
@@ -78,7 +79,8 @@ impl OpenOutbox {
         let store = Arc::new(label(Metered::around(self.store.delivery(), self.recent.clone())));
         let guard = self.guard.clone();
         let recent = self.recent.clone();
-        self.dispatcher.relay(store, self.name.clone()).guarded_by(move || check_stamp(guard.clone(), recent.clone()))
+        let relay = self.dispatcher.relay(store, self.name.clone()).reporting_to(recent.reports.clone());
+        relay.guarded_by(move || check_stamp(guard.clone(), recent.clone()))
     }
 
     /// Makes the relay wait for `prepare` after a part of the outbox was missing, and shows why it waits.
@@ -131,14 +133,14 @@ impl OpenOutbox {
         });
         let LiveRetention { global, topics } = retention;
         self.start_changing(tasks, move |store, cadence| purge::purge_until(store, global.clone(), cadence));
-        self.start_changing(tasks, move |store, cadence| purge_topics::purge_until(store, topics.clone(), cadence.end));
+        self.start_changing(tasks, move |store, cadence| purge_topics::purge_until(store, topics.clone(), cadence));
         let errors = self.errors.clone();
         self.start_changing(tasks, move |store, cadence| errors.clone().follow_erasures(store, cadence));
         let poll_interval = self.poll_interval;
         self.start_changing(tasks, move |store, cadence| cancellations::complete_until(store, poll_interval, cadence));
         self.start_changing(tasks, cancellations::purge_replace_keys_until);
         if let Some(known) = self.known_plugins.clone() {
-            self.start_changing(tasks, move |_, cadence| known.clone().sync_until(cadence.end));
+            self.start_changing(tasks, move |_, cadence| known.clone().sync_until(cadence));
         }
     }
 
@@ -167,7 +169,11 @@ impl OpenOutbox {
     fn cadence(&self) -> impl Fn(CancellationToken) -> Cadence + use<> {
         let watches = self.store.outbox.watches();
         let recent = self.recent.clone();
-        move |end| if watches { recent.activity.cadence(end) } else { Cadence::from(end) }
+        move |end| {
+            let mut cadence = if watches { recent.activity.cadence(end) } else { Cadence::from(end) };
+            cadence.reports = recent.reports.clone();
+            cadence
+        }
     }
 }
 

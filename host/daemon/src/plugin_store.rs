@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use outboxd_admin::operations::surplus;
+use outboxd_base::problems::Report;
 use outboxd_core::{KeyBacklog, MessageId};
 use outboxd_plugin::PluginStore;
 use outboxd_relay::metrics::Recent;
@@ -11,8 +12,15 @@ use outboxd_store::{OutboxAdmin, StoreError};
 use tokio::time::Instant;
 
 pub struct StoreForPlugins {
-    pub admin: Arc<dyn OutboxAdmin>,
-    pub recent: Arc<Recent>,
+    admin: Arc<dyn OutboxAdmin>,
+    recent: Arc<Recent>,
+    proofs: Report,
+}
+
+impl StoreForPlugins {
+    pub fn new(admin: Arc<dyn OutboxAdmin>, recent: Arc<Recent>) -> Self {
+        StoreForPlugins { admin, proofs: recent.reports.add_on_demand("deploys"), recent }
+    }
 }
 
 #[async_trait]
@@ -22,7 +30,11 @@ impl PluginStore for StoreForPlugins {
     }
 
     async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), String> {
-        self.admin.deploys().map_err(line)?.add_proof(plugin, id).await.map_err(line)
+        let added = self.admin.deploys().map_err(line)?.add_proof(plugin, id).await.map_err(line);
+        self.proofs.set(
+            added.as_ref().err().map(|error| format!("recording which plugin versions have delivered fails: {error}")),
+        );
+        added
     }
 
     async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, String> {

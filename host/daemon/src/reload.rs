@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use outboxd_base::problems::Reports;
 use outboxd_plugin::PluginHost;
 use tokio::signal::unix::Signal;
 use tokio::sync::watch;
@@ -39,13 +40,14 @@ pub struct Reload {
 impl Reload {
     /// Reloads at each SIGHUP, and rereads the secret files in between.
     pub async fn at_each(mut self, mut hangup: Signal, end: CancellationToken) {
+        let report = Reports::of_process().add("configuration");
         while let Some(waited) = end.run_until_cancelled(timeout(rotation::INTERVAL, hangup.recv())).await {
             match waited {
                 Err(_elapsed) => self.rotate().await,
                 Ok(None) => return,
                 Ok(Some(())) => {
                     systemd::reloading();
-                    self.reload();
+                    report.set(self.reload().err());
                     // A plugin that is slow to load must not delay a secret's rotation, or the next SIGHUP.
                     let plugins = self.plugins.clone();
                     tokio::spawn(async move {
@@ -69,13 +71,14 @@ impl Reload {
         }
     }
 
-    fn reload(&mut self) {
+    /// Fails if the relay now runs with other settings than the file has.
+    fn reload(&mut self) -> Result<(), String> {
         let Settings { config: read, limits, topic_retention } = match (self.load)() {
             Ok(read) => read,
             Err(error) => {
                 let error = format!("{error:#}").replace('\n', "; ");
                 warn!("SIGHUP: the configuration is wrong and the old one stays: {error}");
-                return;
+                return Err(format!("the configuration was not reloaded: {error}"));
             }
         };
         self.add_and_remove_outboxes(&read);
@@ -114,6 +117,7 @@ impl Reload {
         if let Some(sources) = &self.sources {
             sources.send_replace(self.config.outboxes.clone());
         }
+        if restart.is_empty() { Ok(()) } else { Err(format!("a restart is needed for {}", restart.join(", "))) }
     }
 
     /// An entry that stays keeps its old settings. Switching to or from a single `database` needs a restart.

@@ -14,6 +14,7 @@ use std::time::Duration;
 use metrics::gauge;
 use outboxd_base::handler::Handlers;
 use outboxd_base::outage::Outage;
+use outboxd_base::problems::{Report, Reports};
 use outboxd_base::schedule::Schedule;
 use outboxd_store::{OutboxAdmin, StoreError, StoredSchedule, StoredSchedules, Tick};
 use tokio::sync::watch;
@@ -40,7 +41,7 @@ pub struct Scheduler {
 /// One part of the gauge of stopped schedules, which the schedulers of all outboxes add to. Dropping it takes that part
 /// back.
 #[derive(Default)]
-pub struct StoppedSchedules(Vec<String>);
+pub struct StoppedSchedules(Vec<String>, Option<Report>);
 
 impl StoppedSchedules {
     /// Replaces the stopped schedules. The others get a series too, which shows that this relay publishes them.
@@ -50,6 +51,10 @@ impl StoppedSchedules {
             let is_stopped = is_stopped(schedule);
             add_stopped(&schedule.name, f64::from(u8::from(is_stopped)));
             self.0.extend(is_stopped.then(|| schedule.name.clone()));
+        }
+        self.1 = (!self.0.is_empty()).then(|| self.1.take().unwrap_or_else(|| Reports::of_process().add("schedules")));
+        if let Some(report) = &self.1 {
+            report.set(Some(format!("these schedules publish no ticks: {}; see the relay's log", self.0.join(", "))));
         }
         // This comes last, so that a scrape in between doesn't see a stopped schedule run.
         before.iter().for_each(|name| add_stopped(name, -1.0));

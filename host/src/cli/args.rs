@@ -261,6 +261,9 @@ pub struct DoctorArgs {
     /// Plugin directory [default: plugins]
     #[arg(long, value_name = "DIR", env = "OUTBOXD_PLUGINS", hide_env_values = true)]
     pub plugins: Option<PathBuf>,
+    /// Admin address of a running relay, whose problems are shown too, or "off" [default: 127.0.0.1:8787]
+    #[arg(long, value_name = "ADDR|off", env = "OUTBOXD_ADMIN", hide_env_values = true)]
+    pub admin: Option<String>,
     /// Warn about transactions that have been open for longer than this, because they block vacuum
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1m")]
     pub snapshot_max: Duration,

@@ -10,6 +10,30 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::config::Config;
+use crate::config::database_name::whole_name;
+
+/// The longest wait of a command that also works without a relay.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// Returns the JSON at `path`, or `None` if no relay of this outbox runs at the admin address.
+pub async fn of_this_outbox(config: &Config, path: &str) -> anyhow::Result<Option<Value>> {
+    let Some(address) = config.admin else { return Ok(None) };
+    if let Ok(Err(_refused)) = timeout(PATIENCE, TcpStream::connect(address)).await {
+        return Ok(None);
+    }
+    let relay = get(address, "/api/relay", config.token_for_reading(), PATIENCE).await?;
+    let is_the_same = match config.outboxes.is_empty() {
+        true => relay["database"] == whole_name(&config.database) && relay["table"] == config.table,
+        // Named outboxes are matched by their names.
+        false => relay["database"] == "",
+    };
+    if !is_the_same {
+        return Ok(None);
+    }
+    get(address, path, config.token_for_reading(), PATIENCE).await.map(Some)
+}
+
 /// Answers the JSON at `path` of the API, within `patience`.
 pub async fn get(
     address: SocketAddr,

@@ -1,7 +1,6 @@
 //! `outboxd stats`: counts the messages of each topic, and says why some may be waiting.
 
 use std::collections::HashMap;
-use std::time::Duration;
 
 use outboxd_admin::operations::across::{Named, Target};
 use outboxd_store::{Store, TopicStats};
@@ -13,11 +12,7 @@ use super::args::StatsArgs;
 use super::options::Global;
 use super::routed::Routed;
 use super::{outbox, output, relay_api, settings};
-use crate::config::database_name::whole_name;
 use crate::config::{Config, Overrides, Purpose};
-
-/// Longest wait for a relay to say which topics are parked. The counts do not need it.
-const PATIENCE: Duration = Duration::from_secs(2);
 
 /// A topic in the answer. The names are those of the JSON.
 #[derive(Serialize)]
@@ -104,17 +99,7 @@ type RelayTopics = HashMap<(String, String), Value>;
 
 /// Asks the relay at the admin address. Answers nothing if there is none, or if it serves another outbox.
 async fn ask_relay(config: &Config) -> Option<RelayTopics> {
-    let ask = async |path| relay_api::get(config.admin?, path, config.token_for_reading(), PATIENCE).await.ok();
-    let relay = ask("/api/relay").await?;
-    let is_the_same = match config.outboxes.is_empty() {
-        true => relay["database"] == whole_name(&config.database) && relay["table"] == config.table,
-        // Named outboxes are matched by their names.
-        false => relay["database"] == "",
-    };
-    if !is_the_same {
-        return None;
-    }
-    let topics = ask("/api/stats").await?;
+    let topics = relay_api::of_this_outbox(config, "/api/stats").await.ok()??;
     let name = |topic: &Value, field: &str| topic[field].as_str().unwrap_or_default().to_owned();
     Some(
         topics.as_array()?.iter().map(|topic| ((name(topic, "outbox"), name(topic, "topic")), topic.clone())).collect(),

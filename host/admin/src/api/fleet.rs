@@ -25,6 +25,7 @@ use crate::operations::events::Event;
 use crate::operations::find::{self, Found};
 use crate::operations::stable_ids::row_id;
 use crate::operations::traffic::Traffic;
+use crate::problems::{self, RelayProblem};
 use crate::query::{Fields, KeysQuery, parse_id};
 use crate::{schedules, topics};
 
@@ -37,6 +38,7 @@ const FAILURES_MAX: usize = 50;
 pub fn router() -> Router<FleetAdmin> {
     let routes = [
         ("/outboxes", get(list_outboxes)),
+        ("/problems", get(list_problems)),
         ("/stats", get(list_topics)),
         ("/relay", get(|State(fleet): State<FleetAdmin>| async move { Json(fleet.relay()) })),
         ("/plugins", get(|State(fleet): State<FleetAdmin>| async move { Json((fleet.plugins)()) })),
@@ -95,6 +97,10 @@ fn of_each<T>(selection: &Selection, items: impl Fn(&Admin) -> Vec<T>) -> Vec<Na
 
 async fn list_topics(Extension(selection): Selected) -> Response {
     partial(&selection.across(), of_each(&selection, topics::by_name))
+}
+
+async fn list_problems(State(fleet): State<FleetAdmin>, Extension(selection): Selected) -> Json<Vec<RelayProblem>> {
+    Json(problems::of_fleet(&fleet, &selection))
 }
 
 async fn list_brokers(State(fleet): State<FleetAdmin>) -> Json<Vec<Broker>> {

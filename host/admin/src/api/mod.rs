@@ -36,6 +36,7 @@ pub fn router() -> Router<Admin> {
 fn api() -> OpenApiRouter<Admin> {
     let routes = [
         routes!(read::list_topics),
+        routes!(read::list_problems),
         routes!(read::list_outboxes),
         routes!(read::get_relay),
         routes!(read::list_plugins),

@@ -18,6 +18,7 @@ use crate::operations::events::Event;
 use crate::operations::stable_ids::row_id;
 use crate::operations::traffic::Traffic;
 use crate::operations::{filter, find};
+use crate::problems::{self, RelayProblem};
 use crate::query::{Fields, KeysQuery, parse_id};
 use crate::schedules::{self, ScheduleStatus};
 use crate::topics::{self, Topic};
@@ -42,6 +43,14 @@ impl Limit {
 #[utoipa::path(get, path = "/stats", tag = "topics", responses((status = OK, description = "The topics by name.", body = Vec<Topic>)))]
 pub async fn list_topics(State(admin): State<Admin>) -> Json<Vec<Topic>> {
     Json(topics::by_name(&admin))
+}
+
+/// List problems
+///
+/// Returns what needs an operator's attention on this relay, as the overview shows it. It responds while the database is down.
+#[utoipa::path(get, path = "/problems", tag = "relay", responses((status = OK, description = "The problems. Empty if there is none.", body = Vec<RelayProblem>)))]
+pub async fn list_problems(State(admin): State<Admin>) -> Json<Vec<RelayProblem>> {
+    Json(problems::of_relay(&admin))
 }
 
 /// One page of the outboxes.

@@ -151,6 +151,10 @@ pub struct OutboxStatus {
     pub oldest_due_ms: Option<u64>,
     /// Topics that are paused, parked or without a plugin, or that have a blocked key.
     pub stuck_topics: u64,
+    /// The counts are unknown or more than two minutes old.
+    pub is_stale: bool,
+    /// How many of the relay's problems concern this outbox.
+    pub problems: u64,
 }
 
 impl Outbox {
@@ -179,6 +183,8 @@ impl Outbox {
             dead: sum(TopicStats::dead_letters),
             oldest_due_ms: topics.iter().filter_map(|topic| topic.stats.oldest_due_ms).max(),
             stuck_topics: topics.iter().filter(|topic| topic.is_stuck()).count() as u64,
+            is_stale: self.admin.as_ref().map_or(true, |admin| admin.snapshot.load().is_stale()),
+            problems: crate::problems::of_member(self).len() as u64,
         }
     }
 }

@@ -33,6 +33,8 @@ mod status;
 mod topic_table;
 mod waits;
 
+pub(crate) use layout::link;
+
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::from_fn_with_state;

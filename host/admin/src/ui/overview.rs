@@ -4,13 +4,13 @@
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use maud::{Markup, html};
+use outboxd_base::times::span;
 use outboxd_store::Period;
 
 use super::context::url;
 use super::frame::{Page, Shown};
 use super::layout::{link, periods, text};
-use super::status::verdict;
-use super::{brokers, chart, orphans, plugins, schedules, topic_table};
+use super::{brokers, chart, orphans, plugins, schedules, status, topic_table};
 use crate::Admin;
 use crate::operations::activity::Activity;
 use crate::operations::causes::group;
@@ -23,15 +23,16 @@ const CAUSES_MAX: usize = 3;
 pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, QueryRejection>) -> Shown {
     let Query(fields) = fields?;
     let (period, sort) = (fields.period()?, fields.one("sort"));
-    let hour = traffic(&admin, Period::Hour, &[]).await;
-    let traffic = if period == Period::Hour { hour.clone() } else { traffic(&admin, period, &[]).await };
+    let traffic = traffic(&admin, period, &[]).await;
     let shown = traffic.without_routing();
     let (topics, loaded, brokers) = (by_need(&admin, &shown), (admin.plugins)(), admin.brokers.list());
     let scheduled = crate::schedules::list(&admin).await;
     let orphans = orphans::list(&admin, &loaded).await;
     let limits = plugins::statuses(&admin);
+    let counted_at = admin.snapshot.load().counted_at;
+    let hint = html! { @if let Some(at) = counted_at { "Counted " (span(at.elapsed().as_secs() * 1000)) " ago." } };
     let body = html! {
-        div #live-verdict data-live { (verdict(&admin.snapshot.load(), admin.recent.why_stopped(), &topics, &loaded, &limits, &brokers, &hour.activity)) }
+        div #live-verdict data-live { (status::panel(&crate::problems::of_relay(&admin), hint)) }
         section #live-activity data-live aria-labelledby="activity" {
             div.head {
                 h2 #activity { "Activity" }
@@ -46,7 +47,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
         section aria-labelledby="topics" {
             div.head { h2 #topics { "Topics" } span.hint { "Deliveries, failed attempts and charts cover the last " (period.as_str()) "." } }
             div #live-topics .panel data-live {
-                @if topics.is_empty() { p.empty { "No messages yet." } } @else { (topic_table::table(topics, &traffic, period, sort)) }
+                @if topics.is_empty() { p.empty { @if counted_at.is_some() { "No messages yet." } @else { "Unknown until the messages are counted." } } } @else { (topic_table::table(topics, &traffic, period, sort)) }
             }
         }
         (schedules::section(&scheduled))

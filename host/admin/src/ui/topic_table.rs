@@ -80,7 +80,7 @@ fn row(topic: &Topic, activity: &Activity, routed: i64, period: Period, back: &s
                 @if stats.paused { p.problem { "Paused: messages wait until you resume the topic." } }
                 @if topic.parked { p.problem { "Parked: its plugin keeps failing. New messages are still tried, and failed ones wait without using attempts." } }
                 @if routed > 0 { p.hint { (number(routed)) " routed to subscribers or endpoints" } }
-                @if topic.is_estimate { p.hint { "Counts above 100,000 are estimates." } }
+                @if topic.is_estimate { p.hint { "The outbox is large, so some counts are estimates." } }
                 @if topic.unrouted && stats.live() > 0 { p.problem { "Unrouted: no plugin of this relay handles this topic." } }
                 @for (count, state) in [(stats.blocked_keys, "blocked"), (stats.resting_keys, "paused")] {
                     @if count > 0 { p { a href=(url(page("/keys", "state", state))) { (counted(count, &format!("{state} key"))) } } }
@@ -94,7 +94,7 @@ fn row(topic: &Topic, activity: &Activity, routed: i64, period: Period, back: &s
                 @let (value, values) = measure(column, topic, activity);
                 td data-name=(name) {
                     (curve(values, colour))
-                    @if value == 0 { span.figure.hint { "0" } } @else {
+                    @if value == 0 { span.figure.hint { @if !topic.is_counted && matches!(*column, "waiting" | "dead") { "?" } @else { "0" } } } @else {
                         a.figure.bad[*column == "dead"] href=(url(page)) {
                             @if *column == "wait" { (span(value)) } @else { (number(value)) }
                         }

@@ -118,9 +118,12 @@ impl Supervisor {
         let mut watcher = match self.members.shared.watcher(&source) {
             Ok(watcher) => watcher,
             Err(error) => {
-                warn!("outboxes.{entry} is not served: {error:#}");
+                let problem = format!("outboxes.{entry} is not served: {error:#}");
+                warn!("{problem}");
+                self.members.outboxes.set_problems(entry, vec![problem]);
                 gauge.show_failure();
-                return stop.cancelled().await;
+                stop.cancelled().await;
+                return self.members.outboxes.set_problems(entry, Vec::new());
             }
         };
         while stop.run_until_cancelled(self.members.shared.protect(&source)).await.is_some() {

@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use outboxd_base::outage::Outage;
+use outboxd_base::problems::Reports;
 use outboxd_base::redact::Redactor;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -106,7 +107,10 @@ impl Credential {
             loaded: ArcSwap::from_pointee(Loaded::of(options.clone())?),
             read: Mutex::new(options),
             cache: Mutex::default(),
-            outage: Mutex::new(Outage::new(format!("fetching a token for credential {name:?}"))),
+            outage: Mutex::new(Outage::reported(
+                Reports::of_process().add_on_demand("credentials"),
+                format!("fetching a token for credential {name:?}"),
+            )),
             spent_tokens: AtomicU32::new(0),
         })
     }

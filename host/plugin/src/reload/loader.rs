@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use outboxd_base::problems::{Report, Reports};
 use outboxd_files::{Found, Stamps, is_source};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -32,6 +33,8 @@ pub(crate) struct Loader {
     pub(super) folder: tokio::sync::Mutex<Folder>,
     /// The current errors, for operators.
     pub(crate) problems: Problems,
+    /// The problem of the folder as a whole.
+    report: Report,
     pub(crate) progress: watch::Sender<Progress>,
     pub(crate) activated: Arc<Notify>,
 }
@@ -105,6 +108,7 @@ impl Loader {
             validator: Arc::new(validator),
             folder: Default::default(),
             problems: Problems::default(),
+            report: Reports::of_process().add("plugin-folder"),
             progress: watch::Sender::default(),
             activated: Arc::default(),
         })
@@ -121,6 +125,7 @@ impl Loader {
             Err(error) => {
                 // Keep the running plugins, since the folder may only be unmounted briefly.
                 let error = format!("the plugin folder {:?} cannot be read: {error}", absolute(&self.dir));
+                self.report.set(Some(error.clone()));
                 if folder.error.as_ref() != Some(&error) {
                     warn!("{error}; the loaded plugins keep running");
                     folder.error = Some(error);
@@ -206,6 +211,9 @@ impl Loader {
         missing.extend(possible_subscribers(scan));
         missing.extend(unknown_overrides(scan, &self.validator.sandbox.secrets));
         missing.difference(&folder.missing_files).for_each(|warning| warn!("{warning}"));
+        // A relay without plugins is a problem of its own.
+        let has_files = !scan.found.is_empty() || !scan.lone_manifests.is_empty();
+        self.report.set(missing.first().filter(|_| has_files).cloned());
         folder.missing_files = missing;
         scan.unused.difference(&folder.unused).for_each(|note| info!("{note}"));
         folder.unused.clone_from(&scan.unused);

@@ -77,7 +77,11 @@ impl Isolator {
         match self.writer.try_once(&part).await {
             Ok(()) => {}
             Err(StoreError::Refused(error)) if part.settlements.len() == 1 => {
-                self.splitting.extend(refused(part, &error));
+                let instead = refused(part, &error);
+                if instead.is_none() {
+                    self.writer.outage.note(&error);
+                }
+                self.splitting.extend(instead);
             }
             Err(StoreError::Refused(_)) => self.splitting.extend(part.parts()),
             // No backoff is needed: the statement has already waited for the lock.

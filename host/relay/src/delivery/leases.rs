@@ -120,8 +120,7 @@ impl Leases {
     }
 
     /// Renews all leases every third of the lease duration, until `end` is cancelled.
-    pub async fn renew_until(&self, end: CancellationToken) {
-        let mut outage = Outage::new("renewing leases");
+    pub async fn renew_until(&self, mut outage: Outage, end: CancellationToken) {
         let mut next = Instant::now() + self.lease / 3;
         while end.run_until_cancelled(sleep_until(next)).await.is_some() {
             let requested_at = Instant::now();

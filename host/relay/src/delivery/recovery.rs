@@ -95,8 +95,8 @@ impl Recovery {
     }
 
     /// Runs until `end` is cancelled. `woken` is notified when messages have become due.
-    pub async fn run(&self, store: &dyn DeliveryStore, woken: &Notify, end: CancellationToken) {
-        let (mut outage, running_since) = (Outage::new("waking retries"), Instant::now());
+    pub async fn run(&self, store: &dyn DeliveryStore, woken: &Notify, mut outage: Outage, end: CancellationToken) {
+        let running_since = Instant::now();
         let mut next_discovery = running_since;
         loop {
             let started = Instant::now();

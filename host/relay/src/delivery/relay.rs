@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use outboxd_base::outage::Outage;
 use outboxd_base::plugins::{Plugins, Route};
+use outboxd_base::problems::Reports;
 use outboxd_core::failure::{Outages, Pick};
 use outboxd_core::{Admission, Order};
 use outboxd_store::delivery::{DeliveryStore, Scan};
@@ -99,6 +100,7 @@ pub struct Relay {
     new_routes: Arc<Notify>,
     recheck: Option<Recheck>,
     guard: Option<Recheck>,
+    reports: Reports,
 }
 
 /// The tasks that run from startup until shutdown.
@@ -138,12 +140,19 @@ impl Relay {
             new_routes: Arc::default(),
             recheck: None,
             guard: None,
+            reports: Reports::default(),
         }
     }
 
     /// Makes an idle relay look for due messages when `new_routes` is notified, instead of at its next poll.
     pub fn woken_by(self, new_routes: Arc<Notify>) -> Self {
         Relay { new_routes, ..self }
+    }
+
+    /// Makes the relay's parts report their failures there.
+    #[doc(hidden)]
+    pub fn reporting_to(self, reports: Reports) -> Self {
+        Relay { reports, ..self }
     }
 
     /// After the database has reported a missing table or column, the relay claims nothing until `recheck` succeeds. A restore
@@ -212,7 +221,7 @@ impl Relay {
     ) -> Result<bool, StoreError> {
         let mut planner = Planner::new(until, self.settings.poll_interval);
         planner.is_watched = until == Until::Stopped && self.store.watches();
-        let mut outage = Outage::new("claiming");
+        let mut outage = Outage::reported(self.reports.add("claims"), "claiming");
         let (mut claims, mut guard_passed_at) = (Claims::default(), None);
         if until == Until::NothingIsDue {
             attempts.waker.look_once().await?;
@@ -407,17 +416,21 @@ impl Relay {
             Box::new(is_left),
             Box::new(starts),
         ));
-        tokio::spawn(waker.clone().run(results.retry.clone(), stopping.clone()).in_current_span());
+        let outage = |kind, doing: &str| Outage::reported(self.reports.add_on_demand(kind), doing);
+        let waking = outage("retries", "waking held-back messages");
+        tokio::spawn(waker.clone().run(results.retry.clone(), waking, stopping.clone()).in_current_span());
         let recovers = until == Until::Stopped && self.store.can_wake();
         let recovery =
             recovers.then(|| Arc::new(Recovery::new(self.shared.outages.clone(), self.plugins.clone(), waker.clone())));
         if let Some(recovery) = recovery.clone() {
             let (store, woken, stopping) = (self.store.clone(), results.retry.clone(), stopping.clone());
+            let waking = outage("retries", "waking retries");
             // Shutdown does not wait for it, since it holds no lease.
-            tokio::spawn(async move { recovery.run(&*store, &woken, stopping).await }.in_current_span());
+            tokio::spawn(async move { recovery.run(&*store, &woken, waking, stopping).await }.in_current_span());
         }
         let (leases, until) = (self.leases.clone(), end.clone());
-        background.spawn(async move { leases.renew_until(until).await }.in_current_span());
+        let renewing = outage("leases", "renewing leases");
+        background.spawn(async move { leases.renew_until(renewing, until).await }.in_current_span());
         let (leases, until) = (self.leases.clone(), end.clone());
         background.spawn(async move { leases.expire_until(until).await }.in_current_span());
         let attempts = Arc::new(Attempts {
@@ -446,7 +459,7 @@ impl Relay {
         let of_outbox = Arc::downgrade(&attempts);
         let lease = self.settings.lease;
         let claim_for = move |batch: &Batch| of_outbox.upgrade()?.successor_claim(&batch.settlements, lease);
-        background.spawn(batcher.run(lease, end.clone(), claim_for).in_current_span());
+        background.spawn(batcher.run(lease, self.reports.clone(), end.clone(), claim_for).in_current_span());
         Work { attempts, end, background }
     }
 

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
+use outboxd_base::outage::Outage;
+use outboxd_base::problems::Reports;
 use outboxd_core::Transition;
 use outboxd_store::delivery::DeliveryStore;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
@@ -157,10 +159,12 @@ impl Batcher {
     pub async fn run(
         self,
         lease: Duration,
+        reports: Reports,
         end: CancellationToken,
         claim_for: impl Fn(&Batch) -> Option<SuccessorClaim>,
     ) {
-        let writer = |doing| Writer::new(doing, self.store.clone(), self.retry.clone());
+        let outage = |doing: &str| Outage::reported(reports.add_on_demand("results"), doing);
+        let writer = |doing| Writer::new(outage(doing), self.store.clone(), self.retry.clone());
         let isolator = Isolator::new(writer("settling locked rows"), self.locked.clone(), lease, end);
         let (deferred, locked) = mpsc::unbounded_channel();
         tokio::join!(

@@ -95,8 +95,7 @@ impl Waker {
     }
 
     /// Runs until `end` is cancelled. `woken` is notified when messages have become due.
-    pub async fn run(self: Arc<Self>, woken: Arc<Notify>, end: CancellationToken) {
-        let mut outage = Outage::new("waking held-back messages");
+    pub async fn run(self: Arc<Self>, woken: Arc<Notify>, mut outage: Outage, end: CancellationToken) {
         let mut pause = PAGE_EVERY;
         loop {
             let is_idle = self.topics.lock().values().all(HeldTopic::is_idle);

@@ -34,9 +34,8 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// `doing` describes the work in log lines about outages.
-    pub fn new(doing: &'static str, store: Arc<dyn DeliveryStore>, retry: Arc<Notify>) -> Self {
-        Writer { store, outage: Outage::new(doing), retry }
+    pub fn new(outage: Outage, store: Arc<dyn DeliveryStore>, retry: Arc<Notify>) -> Self {
+        Writer { store, outage, retry }
     }
 
     /// Retries until every result is written or has expired. Returns the batch if a row is locked or rejected.

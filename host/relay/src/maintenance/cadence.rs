@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use outboxd_base::outage::Outage;
+use outboxd_base::problems::Reports;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -17,7 +19,7 @@ impl Activity {
 
     /// Returns a cadence that skips passes while nothing is noted.
     pub fn cadence(&self, end: CancellationToken) -> Cadence {
-        Cadence { end, activity: Some(self.0.subscribe()) }
+        Cadence { activity: Some(self.0.subscribe()), ..end.into() }
     }
 }
 
@@ -25,12 +27,15 @@ impl Activity {
 pub struct Cadence {
     pub end: CancellationToken,
     activity: Option<watch::Receiver<()>>,
+    /// Where the task reports that it fails.
+    #[doc(hidden)]
+    pub reports: Reports,
 }
 
 /// A cadence that never skips a pass.
 impl From<CancellationToken> for Cadence {
     fn from(end: CancellationToken) -> Self {
-        Cadence { end, activity: None }
+        Cadence { end, activity: None, reports: Reports::default() }
     }
 }
 
@@ -38,7 +43,7 @@ impl Cadence {
     /// Waits for `pause`. If the last pass `is_done`, it also waits for activity since that pass started. Returns false
     /// if the task must end.
     pub async fn next(&mut self, pause: Duration, is_done: bool) -> bool {
-        let Cadence { end, activity } = self;
+        let Cadence { end, activity, .. } = self;
         let wait = async {
             sleep(pause).await;
             match activity {
@@ -47,6 +52,12 @@ impl Cadence {
             }
         };
         end.run_until_cancelled(wait).await.unwrap_or(false)
+    }
+
+    /// Makes the outage of a periodic task. `kind` is that of its problem.
+    #[doc(hidden)]
+    pub fn outage(&self, kind: &'static str, doing: &str) -> Outage {
+        Outage::reported(self.reports.add(kind), doing)
     }
 
     pub fn skips_passes(&self) -> bool {

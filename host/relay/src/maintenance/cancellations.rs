@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use outboxd_base::outage::Outage;
 use outboxd_store::{OutboxAdmin, StoreError};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -23,7 +22,7 @@ const PURGE_EVERY: Duration = Duration::from_secs(600);
 /// its head is cancelled.
 pub async fn complete_until(store: Arc<dyn OutboxAdmin>, poll_interval: Duration, end: impl Into<Cadence>) {
     let mut cadence: Cadence = end.into();
-    let mut outage = Outage::new("completing cancellations");
+    let mut outage = cadence.outage("cancellations", "completing cancellations");
     let mut pause = poll_interval;
     loop {
         let started = Instant::now();
@@ -66,7 +65,7 @@ pub async fn complete(store: &dyn OutboxAdmin, end: &CancellationToken) -> Resul
 /// Purges old replace keys every few minutes until `end` is cancelled.
 pub async fn purge_replace_keys_until(store: Arc<dyn OutboxAdmin>, end: impl Into<Cadence>) {
     let mut cadence: Cadence = end.into();
-    let mut outage = Outage::new("purging replace keys");
+    let mut outage = cadence.outage("retention", "purging replace keys");
     let mut pause = PURGE_EVERY;
     while cadence.next(pause, pause == PURGE_EVERY).await {
         pause = PURGE_EVERY;
@@ -79,6 +78,7 @@ pub async fn purge_replace_keys_until(store: Arc<dyn OutboxAdmin>, end: impl Int
             Ok(_) => outage.over(),
             Err(error) => {
                 outage.note(&error);
+                pause = super::purge::RETRY_AFTER;
             }
         }
     }

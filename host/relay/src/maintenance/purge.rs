@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use outboxd_base::outage::Outage;
 use outboxd_core::State;
 use outboxd_store::{Finished, OutboxAdmin};
 use tracing::info;
@@ -30,22 +29,24 @@ impl Default for Retention {
 pub(super) const BATCH: u32 = 1000;
 /// The interval between purges.
 pub(super) const EVERY: Duration = Duration::from_secs(60);
+/// The delay after a failure.
+pub(super) const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// The delay between batches, which keeps a purge from starving claims and settles.
 pub(super) const PAUSE: Duration = Duration::from_millis(50);
 
 /// Purges every minute until `end` is cancelled. A change to `retention` applies from the next purge.
 pub async fn purge_until(store: Arc<dyn OutboxAdmin>, retention: Arc<ArcSwap<Retention>>, end: impl Into<Cadence>) {
     let mut cadence: Cadence = end.into();
-    let mut outage = Outage::new("purging");
+    let mut outage = cadence.outage("retention", "purging");
     loop {
         let mut wait = EVERY;
+        let mut result = Ok(());
         let retention = **retention.load();
         for (state, kept) in [(Finished::Delivered, retention.delivered), (Finished::Dead, retention.dead)] {
             let Some(older_than) = kept else { continue };
             match store.purge(state, older_than, BATCH).await {
-                Ok(0) => outage.over(),
+                Ok(0) => {}
                 Ok(purged) => {
-                    outage.over();
                     info!(
                         "purged {purged} messages that were {} for more than {}",
                         word(state),
@@ -56,10 +57,12 @@ pub async fn purge_until(store: Arc<dyn OutboxAdmin>, retention: Arc<ArcSwap<Ret
                     }
                 }
                 Err(error) => {
-                    outage.note(&error);
+                    result = Err(error);
+                    wait = wait.min(RETRY_AFTER);
                 }
             }
         }
+        outage.track(&result);
         if !cadence.next(wait, wait == EVERY).await {
             return;
         }

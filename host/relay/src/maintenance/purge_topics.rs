@@ -10,14 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use outboxd_base::outage::Outage;
 use outboxd_core::MessageId;
 use outboxd_core::retention::{Periods, TopicRetention};
 use outboxd_store::{Finished, FinishedMessage, OutboxAdmin, StoreError};
 use tokio::time::{Instant, sleep};
-use tokio_util::sync::CancellationToken;
 use tracing::info;
 
+use super::cadence::Cadence;
 use super::purge::{BATCH, EVERY, PAUSE, word};
 
 const STATES: [Finished; 2] = [Finished::Delivered, Finished::Dead];
@@ -29,20 +28,20 @@ const SWEEP_EVERY: Duration = Duration::from_secs(6 * 3600);
 const COMMIT_DELAY_MAX: Duration = Duration::from_secs(15);
 
 /// Purges until `end` is cancelled. A change of the rules applies from the next page.
-pub async fn purge_until(store: Arc<dyn OutboxAdmin>, rules: Arc<ArcSwap<TopicRetention>>, end: CancellationToken) {
-    let purger = Purger { store, rules, end };
+pub async fn purge_until(store: Arc<dyn OutboxAdmin>, rules: Arc<ArcSwap<TopicRetention>>, end: impl Into<Cadence>) {
+    let purger = Purger { store, rules, cadence: end.into() };
     tokio::join!(purger.keep_up(), purger.keep_sweeping());
 }
 
 struct Purger {
     store: Arc<dyn OutboxAdmin>,
     rules: Arc<ArcSwap<TopicRetention>>,
-    end: CancellationToken,
+    cadence: Cadence,
 }
 
 impl Purger {
     async fn keep_up(&self) {
-        let mut outage = Outage::new("purging by topic");
+        let mut outage = self.cadence.outage("retention", "purging by topic");
         let mut done_until = Instant::now();
         while self.wait(EVERY).await {
             let started = Instant::now();
@@ -66,7 +65,7 @@ impl Purger {
     }
 
     async fn keep_sweeping(&self) {
-        let mut outage = Outage::new("purging old messages by topic");
+        let mut outage = self.cadence.outage("retention", "purging old messages by topic");
         let mut swept: Option<(Arc<TopicRetention>, Instant)> = None;
         loop {
             let rules = self.rules.load_full();
@@ -123,7 +122,7 @@ impl Purger {
 
     /// Returns false if the task must end.
     async fn wait(&self, time: Duration) -> bool {
-        self.end.run_until_cancelled(sleep(time)).await.is_some()
+        self.cadence.end.run_until_cancelled(sleep(time)).await.is_some()
     }
 }
 

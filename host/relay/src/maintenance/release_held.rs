@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_base::handler::Handlers;
-use outboxd_base::outage::Outage;
 use outboxd_core::Order;
 use outboxd_store::{OutboxAdmin, StoreError};
 use tokio_util::sync::CancellationToken;
@@ -22,16 +21,11 @@ const EVERY: Duration = Duration::from_secs(5);
 /// Checks for such topics every few seconds until `end` is cancelled.
 pub async fn unorder_until(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handlers>, end: impl Into<Cadence>) {
     let mut cadence: Cadence = end.into();
-    let mut outage = Outage::new("releasing messages that were held for their key");
+    let mut outage = cadence.outage("keys", "releasing messages that were held for their key");
     loop {
         let released = unorder(&*store, &*handlers, &cadence.end).await;
         let is_done = matches!(released, Ok(0));
-        match released {
-            Ok(_) => outage.over(),
-            Err(error) => {
-                outage.note(&error);
-            }
-        }
+        outage.track(&released);
         if !cadence.next(EVERY, is_done).await {
             return;
         }

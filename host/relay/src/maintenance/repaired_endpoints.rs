@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_base::handler::Handlers;
-use outboxd_base::outage::Outage;
 use outboxd_core::CopyTopic;
 use outboxd_store::{OutboxAdmin, StoreError};
 
@@ -26,10 +25,13 @@ type Resumed = BTreeMap<(String, String, i64), u8>;
 /// Checks for such endpoints every few seconds until `end` is cancelled.
 pub async fn resume_until(store: Arc<dyn OutboxAdmin>, handlers: Arc<dyn Handlers>, end: impl Into<Cadence>) {
     let mut cadence: Cadence = end.into();
-    let (mut outage, mut resumed, mut is_done) = (Outage::new("resuming repaired endpoints"), Resumed::new(), false);
+    let mut outage = cadence.outage("endpoints", "resuming repaired endpoints");
+    let mut resumed = Resumed::new();
+    let mut is_done = false;
     while cadence.next(EVERY, is_done).await {
         is_done = !handlers.routing().iter().any(|plugin| plugin.tenant.is_some());
         if is_done {
+            outage.over();
             continue;
         }
         match resume(&*store, &mut resumed).await {

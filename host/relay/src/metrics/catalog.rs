@@ -24,6 +24,7 @@ impl Metric {
 #[rustfmt::skip]
 const GROUPS: &[(&str, &[Metric])] = &[
     ("Outbox", &[
+        Metric(Gauge, "outboxd_problems{kind}", "The relay's current problems, as `/api/problems` lists them. A kind without any has no series"),
         Metric(Gauge, "outboxd_database_up", "1 while the database responds. Only without `[outboxes]`"),
         Metric(Gauge, "outboxd_delivery_stopped",
             "1 while the outbox belongs to another environment, is incomplete or can't be written. Only without `[outboxes]`"),
@@ -32,7 +33,7 @@ const GROUPS: &[(&str, &[Metric])] = &[
             "1 while an entry of `[outboxes]` misses outboxes, by kind: failed, skipped-names or skipped-shards"),
         Metric(Gauge, "outboxd_messages{topic,state}",
             "Messages in the outbox. The delivered count is an estimate in large tables, and so is any other above 100,000"),
-        Metric(Gauge, "outboxd_counts_stale", "1 while the counts are more than two minutes old. Only without `[outboxes]`"),
+        Metric(Gauge, "outboxd_counts_stale", "1 while the counts are unknown or more than two minutes old. Only without `[outboxes]`"),
         Metric(Gauge, "outboxd_oldest_due_seconds{topic}", "How long the oldest due message has waited"),
         Metric(Gauge, "outboxd_oldest_waiting_seconds{topic,cause}",
             "Age of the oldest unfinished message, by cause: failure (since its first recorded attempt) or key (held since it became due)"),

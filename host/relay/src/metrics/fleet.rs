@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::gauges::{Snapshot, export_parked, export_topic};
+use super::gauges::{Snapshot, export_parked, export_topic, export_topic_lag};
 use super::labels::{OTHER_TOPICS, OutboxLabels};
 use super::recent::Recent;
 use super::waits::{Ages, export_endpoints};
@@ -46,6 +46,8 @@ struct Sum {
     snapshot_age_s: f64,
     endpoints: Option<EndpointCounts>,
     topics: BTreeMap<Arc<str>, (TopicStats, Ages)>,
+    /// The topics that have ever been counted. Of the others, only the lag is known.
+    counted: HashSet<Arc<str>>,
 }
 
 impl FleetMetrics {
@@ -74,6 +76,7 @@ impl FleetMetrics {
             let topics = std::mem::take(&mut sum.topics).into_keys().map(|topic| (topic, Default::default()));
             *sum = Sum {
                 topics: topics.collect(),
+                counted: std::mem::take(&mut sum.counted),
                 is_listening: sum.is_listening.map(|_| true),
                 endpoints: sum.endpoints.map(|_| EndpointCounts::default()),
                 ..Sum::default()
@@ -91,6 +94,7 @@ impl FleetMetrics {
                 let topic = self.labels.topics.label(&stats.topic);
                 if *topic != *OTHER_TOPICS || stats.topic == OTHER_TOPICS {
                     let sum = sums.0.entry(self.labels.outbox_in_topic(name, &topic)).or_default();
+                    sum.counted.extend(snapshot.counted_at.map(|_| topic.clone()));
                     let (counts, ages) = sum.topics.entry(topic).or_default();
                     add_topic(counts, stats);
                     *ages = ages.longest(recent.waits.lock().ages(&stats.topic));
@@ -115,8 +119,7 @@ impl Sum {
             sum.newly_failing += counts.newly_failing;
             sum.failing += counts.failing;
         }
-        // An idle outbox is not asked again, and the transaction may have ended long ago.
-        let age_s = snapshot.holder.as_ref().filter(|_| snapshot.is_recent()).and_then(|holder| holder.age_s);
+        let age_s = snapshot.current_holder().and_then(|holder| holder.age_s);
         self.snapshot_age_s = self.snapshot_age_s.max(age_s.unwrap_or(0.0));
     }
 }
@@ -147,8 +150,12 @@ impl Sums {
             }
             for (topic, (stats, ages)) in &sum.topics {
                 let labels = [Label::new("outbox", outbox.clone()), Label::new("topic", topic.clone())];
-                export_topic(&labels, stats, handlers.route(topic).is_some());
-                ages.export(&labels);
+                if sum.counted.contains(topic) {
+                    export_topic(&labels, stats, handlers.route(topic).is_some());
+                    ages.export(&labels);
+                } else {
+                    export_topic_lag(&labels, stats);
+                }
                 topics.insert(topic);
             }
         }
@@ -186,6 +193,7 @@ mod tests {
         let topics = vec![TopicStats { topic: "a".into(), pending, ..TopicStats::default() }];
         let snapshot = Arc::new(ArcSwap::from_pointee(Snapshot {
             answered_at: Some(Instant::now()),
+            counted_at: Some(Instant::now()),
             topics,
             ..Snapshot::default()
         }));

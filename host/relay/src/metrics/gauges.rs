@@ -57,15 +57,21 @@ impl Snapshot {
         self.is_recent() || (self.is_watched && self.answered_at.is_some())
     }
 
-    /// Returns whether the counts are too old to trust. Those of an idle outbox stay valid, since it is not polled either.
+    /// Returns whether the counts are unknown, or too old to trust. Those of an idle outbox stay valid, since it is not polled either.
     pub fn is_stale(&self) -> bool {
         let is_old = |counted_at| self.answered_at.unwrap_or_else(Instant::now) > counted_at + STALE;
         let may_be_counting =
             self.is_watched && self.answered_at.is_some_and(|at| at.elapsed() < Duration::from_secs(1));
-        self.counted_at.is_some_and(is_old) && !may_be_counting
+        self.counted_at.is_none_or(|counted_at| is_old(counted_at) && !may_be_counting)
     }
 
-    pub(super) fn is_recent(&self) -> bool {
+    /// Returns the oldest open transaction. An idle outbox is not asked again, so its transaction may have ended long ago.
+    #[doc(hidden)]
+    pub fn current_holder(&self) -> Option<&SnapshotHolder> {
+        self.holder.as_ref().filter(|_| self.is_recent())
+    }
+
+    fn is_recent(&self) -> bool {
         self.answered_at.is_some_and(|at| at.elapsed() < FRESH)
     }
 }
@@ -102,10 +108,12 @@ pub async fn count_until(
         gauges,
         is_watched: cadence.skips_passes(),
         holder: None,
+        has_failed: false,
         exported: HashSet::new(),
         unrouted: HashSet::new(),
-        outage: Outage::new("counting the messages"),
-        waits_outage: Outage::new("reading the waiting messages and the endpoints"),
+        outage: cadence.outage("counts", "counting the messages"),
+        waits_outage: cadence.outage("counts", "reading the waiting messages and the endpoints"),
+        holder_outage: cadence.outage("counts", "looking for old transactions"),
     };
     let mut count_at = Instant::now();
     loop {
@@ -119,7 +127,10 @@ pub async fn count_until(
         } else if answers && count_at > started {
             counting.read_lag().await;
         }
-        if !cadence.next(EVERY, is_done).await {
+        if gauges == Gauges::Own {
+            gauge!("outboxd_counts_stale").set(u8::from(counting.latest.load().is_stale()));
+        }
+        if !cadence.next(EVERY, is_done && !counting.has_failed).await {
             return;
         }
     }
@@ -135,12 +146,15 @@ struct Counting {
     is_watched: bool,
     /// A holder of a snapshot whose age is unknown, and when it was first seen.
     holder: Option<(String, Instant)>,
+    /// The last count failed, so an idle outbox is counted again too.
+    has_failed: bool,
     /// Topics that have gauges.
     exported: HashSet<String>,
     /// Unrouted topics that have been logged.
     unrouted: HashSet<String>,
     outage: Outage,
     waits_outage: Outage,
+    holder_outage: Outage,
 }
 
 #[derive(PartialEq, Eq)]
@@ -158,7 +172,11 @@ impl Counting {
         let listening = self.store.listening();
         // On an error, clear the transaction, since it may have ended.
         let mut holder = match answered_at {
-            Some(_) => self.store.oldest_snapshot().await.ok().flatten(),
+            Some(_) => {
+                let holder = self.store.oldest_snapshot().await;
+                self.holder_outage.track(&holder);
+                holder.ok().flatten()
+            }
             None => None,
         };
         self.holder = holder.as_mut().filter(|holder| holder.age_s.is_none()).map(|holder| {
@@ -169,7 +187,6 @@ impl Counting {
         if self.gauges == Gauges::Own {
             export_database_up(answered_at.is_some());
             export_database(listening, holder.as_ref());
-            gauge!("outboxd_counts_stale").set(u8::from(self.latest.load().is_stale()));
         }
         let is_watched = self.is_watched;
         self.latest.rcu(|last| Snapshot {
@@ -183,7 +200,9 @@ impl Counting {
     }
 
     async fn count(&mut self, started: Instant) -> Count {
-        match self.store.bounded_stats().await {
+        let counted = self.store.bounded_stats().await;
+        self.has_failed = counted.is_err();
+        match counted {
             Ok(topics) => {
                 self.outage.over();
                 if self.gauges == Gauges::Own {
@@ -204,6 +223,7 @@ impl Counting {
 
     /// The lag comes from an index, so it stays current while counting is slow or fails.
     async fn read_lag(&mut self) {
+        // The delivery loop runs the same statement, and reports its failure.
         let Ok(due) = self.outbox.due_topics().await else { return };
         self.latest.rcu(|last| with_lag(last, &due.topics));
         if self.gauges == Gauges::Own {
@@ -213,10 +233,7 @@ impl Counting {
 
     async fn read_waits(&mut self, topics: &[TopicStats]) {
         let mut waits = self.waits.lock().clone();
-        match waits.read(&*self.store, topics).await {
-            Ok(()) => self.waits_outage.over(),
-            Err(error) => _ = self.waits_outage.note(&error),
-        }
+        self.waits_outage.track(&waits.read(&*self.store, topics).await);
         if self.gauges == Gauges::Own {
             for topic in &self.exported {
                 waits.ages(topic).export(&[Label::new("topic", topic.clone())]);
@@ -319,10 +336,14 @@ pub(super) fn export_topic(labels: &[Label], stats: &TopicStats, is_routed: bool
         let labels: Vec<Label> = labels.iter().cloned().chain([Label::new("state", state)]).collect();
         gauge!("outboxd_messages", labels).set(count as f64);
     }
-    gauge!("outboxd_oldest_due_seconds", labels.to_vec()).set(stats.oldest_due_ms.unwrap_or(0) as f64 / 1000.0);
+    export_topic_lag(labels, stats);
     gauge!("outboxd_blocked_keys", labels.to_vec()).set(stats.blocked_keys as f64);
     gauge!("outboxd_resting_keys", labels.to_vec()).set(stats.resting_keys as f64);
     gauge!("outboxd_unrouted_messages", labels.to_vec()).set(if is_routed { 0.0 } else { stats.live() as f64 });
+}
+
+pub(super) fn export_topic_lag(labels: &[Label], stats: &TopicStats) {
+    gauge!("outboxd_oldest_due_seconds", labels.to_vec()).set(stats.oldest_due_ms.unwrap_or(0) as f64 / 1000.0);
 }
 
 pub(super) fn export_parked(topic: &str, handlers: &dyn Handlers) {

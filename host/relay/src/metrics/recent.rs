@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use outboxd_base::problems::Reports;
 use outboxd_store::Tally;
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -22,6 +23,8 @@ pub struct Recent {
     pub writes: Writes,
     #[doc(hidden)]
     pub refusal: Refusal,
+    #[doc(hidden)]
+    pub reports: Reports,
     pub activity: Activity,
     pub waits: Arc<LatestWaits>,
     state: Mutex<State>,

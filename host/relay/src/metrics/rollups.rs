@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use outboxd_base::outage::Outage;
 use outboxd_base::times::now_ms;
 use outboxd_core::TOPIC_LABELS_MAX;
 use outboxd_store::{OutboxAdmin, Period, StoreError, Tallies, Tally, TallySheet};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tracing::debug;
 
 use super::gauges::Snapshot;
 use crate::maintenance::Cadence;
@@ -37,7 +37,7 @@ pub struct Tallying {
     writing: tokio::sync::Mutex<()>,
     /// This relay's own rollups, which the admin UI shows while the shared ones are unavailable.
     own: Mutex<TallySheet>,
-    missing_since: Mutex<Option<Instant>>,
+    missing: Mutex<Option<(Instant, StoreError)>>,
 }
 
 /// The released type has this trait, which Tokio's mutex would take away.
@@ -73,31 +73,40 @@ impl Tallying {
     ///
     /// It first waits for a write in flight, so that an erasure that follows finds all earlier counts in the table.
     pub async fn share(&self, store: &dyn OutboxAdmin) {
+        self.try_share(store).await;
+    }
+
+    /// Returns `None` if there was nothing to write, or the schema is too old for rollups.
+    async fn try_share(&self, store: &dyn OutboxAdmin) -> Option<Result<(), StoreError>> {
         let _writing = self.writing.lock().await;
         let unwritten = std::mem::take(&mut *self.unwritten.lock());
         let tallies: Vec<Tally> = unwritten.topics.into_values().flat_map(BTreeMap::into_values).collect();
-        if !tallies.is_empty() {
-            self.own.lock().add(now_ms(), &tallies);
-            self.query(store.add_tallies(&tallies)).await;
+        if tallies.is_empty() {
+            return None;
         }
+        self.own.lock().add(now_ms(), &tallies);
+        let written = self.query(store.add_tallies(&tallies)).await;
+        (!written.as_ref().is_err_and(StoreError::is_missing_object)).then_some(written)
     }
 
     /// Periodically writes the counts and each topic's lag until `cadence` ends, and once more afterwards.
     pub async fn share_until(&self, store: &dyn OutboxAdmin, snapshot: Arc<ArcSwap<Snapshot>>, mut cadence: Cadence) {
+        let mut outage =
+            Outage::reported(cadence.reports.add_on_demand("rollups"), "writing the counts for the charts");
         while cadence.next(SHARE_EVERY, true).await {
             for stats in &snapshot.load_full().topics {
                 if let Some(waited_ms @ WAIT_MS_MIN..) = stats.oldest_due_ms.and_then(|ms| i64::try_from(ms).ok()) {
                     self.note(Tally { topic: stats.topic.clone(), waited_ms, ..Tally::default() });
                 }
             }
-            self.share(store).await;
+            self.try_share(store).await.inspect(|written| outage.track(written));
         }
         self.share(store).await;
     }
 
     /// Returns the rollups of all relays, if the database has them.
     pub async fn of_fleet(&self, store: &dyn OutboxAdmin, period: Period) -> Option<Tallies> {
-        self.query(store.tallies(period)).await
+        self.query(store.tallies(period)).await.ok()
     }
 
     /// Renames causes in this relay's own rollups.
@@ -110,14 +119,15 @@ impl Tallying {
         self.own.lock().read(now_ms(), period)
     }
 
-    async fn query<T>(&self, statement: impl Future<Output = Result<T, StoreError>>) -> Option<T> {
-        if self.missing_since.lock().is_some_and(|since| since.elapsed() < MISSING_FOR) {
-            return None;
+    async fn query<T>(&self, statement: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
+        let missing = self.missing.lock().clone();
+        if let Some((_, error)) = missing.filter(|(since, _)| since.elapsed() < MISSING_FOR) {
+            return Err(error);
         }
-        let answer = statement.await.inspect_err(|error| debug!("cannot read or write the rollups: {error}"));
-        if let Err(StoreError::Broken(_)) = answer {
-            *self.missing_since.lock() = Some(Instant::now());
+        let result = statement.await;
+        if let Err(error @ StoreError::Broken(_)) = &result {
+            *self.missing.lock() = Some((Instant::now(), error.clone()));
         }
-        answer.ok()
+        result
     }
 }

@@ -17,6 +17,12 @@ const NEWLY_FAILING_FOR: Duration = Duration::from_secs(6 * 3600);
 pub struct LatestWaits(Mutex<Waits>);
 
 impl LatestWaits {
+    /// Whether an unfinished message of the topic has failed.
+    #[doc(hidden)]
+    pub fn has_failed(&self, topic: &str) -> bool {
+        self.lock().topics.iter().any(|waits| waits.topic == topic && waits.failed.is_some())
+    }
+
     pub(super) fn lock(&self) -> MutexGuard<'_, Waits> {
         self.0.lock()
     }

@@ -16,6 +16,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use opentelemetry_http::{HttpClient, HttpError};
 use outboxd_base::outage::Outage;
+use outboxd_base::problems::Reports;
 use outboxd_core::Jitter;
 use outboxd_core::connection::age_max;
 use parking_lot::Mutex;
@@ -63,7 +64,10 @@ pub(super) struct CollectorClient {
 impl CollectorClient {
     /// Must be called within a Tokio runtime.
     pub(super) fn new(tls: CollectorTls) -> Self {
-        let outage = Mutex::new(Outage::new("sending spans to the collector"));
+        let outage = Mutex::new(Outage::reported(
+            Reports::of_process().add_on_demand("traces"),
+            "sending spans to the collector",
+        ));
         CollectorClient { tls, pooled: Mutex::default(), runtime: Handle::current(), outage }
     }
 

@@ -12,7 +12,7 @@ use outboxd_base::schedule::Schedule;
 use outboxd_core::endpoint_rules::TEST_TOPIC;
 use outboxd_files::manifest::{ManifestExtras, inserting_key};
 use outboxd_plugin::{Flaw, Manifest, ManifestFile, ManifestRules};
-use outboxd_store::{Feature, Finding, OutboxAdmin, TopicStats, Verdict};
+use outboxd_store::{Feature, Finding, OutboxAdmin, StoreError, TopicStats, Verdict};
 
 use crate::config::{Config, LimitConfig, OutboxConfig};
 
@@ -129,18 +129,18 @@ impl Folder {
     }
 
     /// Reports the subscribers' copies that no plugin handles.
-    pub async fn orphans(&self, store: &dyn OutboxAdmin, topics: &[TopicStats]) -> Vec<Finding> {
+    pub async fn orphans(&self, store: &dyn OutboxAdmin, topics: &[TopicStats]) -> Result<Vec<Finding>, StoreError> {
         let lacks_component =
             |file: &ManifestFile| !outboxd_plugin::is_plugin(&file.path) && !outboxd_files::has_code(&file.path);
         let broken = self.files.iter().filter(|file| file.flaw.is_some() || lacks_component(file));
         let broken: Vec<String> = broken.map(|file| file.name().to_owned()).collect();
         let found = orphans::find(topics, |topic| self.routes(topic), &broken);
-        let found = copies::confirmed(store, found, Orphans::topic).await.unwrap_or_default();
+        let found = copies::confirmed(store, found, Orphans::topic).await?;
         let findings = found.iter().take(ORPHANS_MAX).map(|orphans| {
             let advice =
                 format!("to deliver them, {}; to drop them, run: {}", orphans.to_deliver(), orphans.to_discard());
             Finding::warn("copies", orphans.problem(), advice)
         });
-        findings.collect()
+        Ok(findings.collect())
     }
 }

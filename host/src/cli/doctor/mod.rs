@@ -7,6 +7,7 @@ mod host;
 pub mod manifests;
 mod outboxes;
 mod proxy;
+mod relay;
 mod retention;
 mod schedules;
 
@@ -26,7 +27,7 @@ use crate::config::{Overrides, Purpose, Settings};
 
 /// Prints the findings. The exit code is 1 if one of them is a failure.
 pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCode> {
-    let overrides = || Overrides { plugins: args.plugins.clone(), ..Overrides::default() };
+    let overrides = || Overrides { plugins: args.plugins.clone(), admin: args.admin.clone(), ..Overrides::default() };
     let Settings { config, limits, .. } = settings::load_all(global, overrides(), Purpose::Outbox)?;
     let (folder, unnamed) = (Folder::read(&config), |item| Named { outbox: String::new(), item });
     let mut all = vec![unnamed(configuration(settings::load(global, overrides(), Purpose::Plugins).err()))];
@@ -43,6 +44,8 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
     findings.extend(credentials::examine(&config.credentials, &folder).await);
     findings.extend(brokers::examine(&config, &folder).await);
     all.extend(findings.into_iter().map(unnamed));
+    let of_relay = relay::examine(&config, &Vec::from_iter(all.iter().map(|finding| &finding.item))).await;
+    all.extend(of_relay.into_iter().map(unnamed));
     all.iter_mut().for_each(|Named { item, .. }| item.found = outboxd_base::redact::text(&item.found).into_owned());
     let worst = all.iter().map(|finding| finding.item.verdict).max();
     if args.json {

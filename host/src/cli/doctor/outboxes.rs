@@ -77,10 +77,11 @@ async fn inherited_stamps(global: &Global, tenants: &Across<OutboxConfig>) -> an
     Ok(findings)
 }
 
-/// Examines what concerns all shards. Their listing reports a coordinator that is unavailable.
+/// Examines what concerns all shards.
 async fn examine_cluster(config: &Config, cluster: &Cluster, folder: &Folder) -> anyhow::Result<Vec<Finding>> {
     let options = outbox_options(config, &cluster.coordinator)?;
-    let mut findings = Vec::from_iter(citus::examine_cluster(&options, &cluster.colocate_with).await.ok());
+    let colocation = citus::examine_cluster(&options, &cluster.colocate_with).await;
+    let mut findings = vec![colocation.unwrap_or_else(|error| Finding::unknown("co-location", &error))];
     for schedule in folder.plugins.iter().flat_map(|manifest| &manifest.schedules) {
         if schedule.outbox.as_deref().and_then(|outbox| outbox.split('/').next())
             == Some(cluster.coordinator.name.as_str())

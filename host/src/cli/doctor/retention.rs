@@ -5,20 +5,19 @@ use std::time::Duration;
 use indicatif::DecimalBytes;
 use outboxd_admin::operations::format::counted;
 use outboxd_base::times::span;
-use outboxd_store::{Finding, Kept, OutboxAdmin, Period};
+use outboxd_store::{Finding, Kept, OutboxAdmin, Period, StoreError};
 
 const CHECK: &str = "retention";
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// How long a message may outlive its retention before purging counts as behind.
 const PURGED_WITHIN: Duration = Duration::from_secs(3600);
 
-/// Returns `None` if the outbox can't be read, which another check reports.
-pub async fn examine(store: &dyn OutboxAdmin, retention: Option<Duration>) -> Option<Finding> {
-    let kept = store.kept().await.ok()?;
+pub async fn examine(store: &dyn OutboxAdmin, retention: Option<Duration>) -> Result<Finding, StoreError> {
+    let kept = store.kept().await?;
     // Schema 4 has no rollups, and a role may lack the privilege to read them.
     let rollups = store.tallies(Period::Day).await.unwrap_or_default().rows;
     let per_day = rollups.iter().fold(0_u64, |sum, (_, tally)| sum.saturating_add(tally.delivered.unsigned_abs()));
-    Some(judge(retention, kept, per_day))
+    Ok(judge(retention, kept, per_day))
 }
 
 fn judge(retention: Option<Duration>, kept: Option<Kept>, per_day: u64) -> Finding {

@@ -11,14 +11,14 @@ use outboxd_base::times::span;
 use crate::error::Problem;
 use crate::fleet::{FleetAdmin, OutboxStatus, Selection};
 use crate::operations::activity::Activity;
-use crate::operations::format::{number, sentence};
+use crate::operations::format::number;
 use crate::operations::traffic::Traffic;
+use crate::problems::{self, LATE_MS, RelayProblem};
 use crate::query::Fields;
 use crate::ui::context::{outbox_field, relative, url};
 use crate::ui::frame::{Page, Shown};
 use crate::ui::layout::{link, periods, text};
-use crate::ui::status::{self, Finding, LATE_MS};
-use crate::ui::{brokers, chart, plugins};
+use crate::ui::{brokers, chart, plugins, status};
 
 /// Most outboxes on one page.
 const PAGE: usize = 50;
@@ -39,18 +39,18 @@ pub async fn show(
     let (loaded, brokers) = ((fleet.plugins)(), fleet.brokers.list());
     let limits = selection.opened().next().map(|(_, admin)| plugins::statuses(admin)).unwrap_or_default();
     let mut outboxes: Vec<OutboxStatus> = selection.outboxes.iter().map(|outbox| outbox.status()).collect();
-    let mut problems: Vec<Finding> = selection.problems.iter().map(|line| (sentence(line) + ".", None)).collect();
-    problems.extend(summary(&outboxes));
-    problems.extend(status::of_brokers(&brokers).chain(status::of_plugins(&loaded)).chain(status::of_limits(&limits)));
+    let problems = summary(problems::of_fleet(&fleet, &selection));
     let hint = html! { "Outboxes: " (number(outboxes.len() as u64)) "." };
     outboxes.retain(|outbox| outbox.name.to_lowercase().contains(&name.unwrap_or_default().to_lowercase()));
-    outboxes.sort_by_key(|one| Reverse((one.error.is_some(), one.stuck_topics > 0, one.dead > 0, is_late(one))));
+    outboxes.sort_by_key(|one| {
+        Reverse((one.error.is_some(), one.stuck_topics > 0, one.dead > 0, is_late(one), one.problems))
+    });
     let shown = outboxes.chunks(PAGE).nth(page - 1).unwrap_or_default();
     let to = |period: &str, page: usize| {
         link("/", &[("period", Some(period)), ("name", name), ("page", Some(&page.to_string()))])
     };
     let body = html! {
-        div #live-verdict data-live { (status::panel(&problems, true, hint)) }
+        div #live-verdict data-live { (status::panel(&problems, hint)) }
         section #live-activity data-live aria-labelledby="activity" {
             div.head {
                 h2 #activity { "Activity" }
@@ -83,26 +83,22 @@ fn is_late(outbox: &OutboxStatus) -> bool {
     outbox.oldest_due_ms >= Some(LATE_MS)
 }
 
-/// One line for each kind of problem, however many outboxes have it.
-fn summary(outboxes: &[OutboxStatus]) -> Vec<Finding> {
-    let line = |[one, several]: [&str; 2], has: fn(&OutboxStatus) -> bool| match Vec::from_iter(
-        outboxes.iter().filter(|one| has(one)),
-    )[..]
-    {
-        [] => None,
-        [outbox] => {
-            Some((format!("Outbox {} {one}.", outbox.name), Some(link("/", &[("outbox", Some(&outbox.name))]))))
+/// Keeps one line for each kind of problem that outboxes have, however many have it.
+fn summary(mut problems: Vec<RelayProblem>) -> Vec<RelayProblem> {
+    problems.sort_by_key(|problem| (problem.topic.is_some(), problem.outbox.is_some(), problem.kind));
+    let alike = problems.chunk_by(|a, b| a.kind == b.kind && a.outbox.is_some() && b.outbox.is_some());
+    let line = |alike: &[RelayProblem]| {
+        let mut first = alike[0].clone();
+        let Some(outbox) = &first.outbox else { return first };
+        first.message = format!("Outbox {outbox}: {}", first.message);
+        first.page = Some(link("/", &[("outbox", Some(outbox))]));
+        if alike.len() > 1 {
+            first.message += &format!(" There are {} problems like this.", number(alike.len() as u64));
+            first.page = Some("/#outboxes".into());
         }
-        ref all => Some((format!("{} outboxes {several}.", number(all.len() as u64)), Some("/#outboxes".to_owned()))),
+        first
     };
-    let lines = [
-        outboxes.is_empty().then(|| ("No outbox has been discovered yet.".to_owned(), None)),
-        line(["is unavailable", "are unavailable"], |outbox| outbox.error.is_some()),
-        line(["has a stuck topic", "have stuck topics"], |outbox| outbox.stuck_topics > 0),
-        line(["has dead letters", "have dead letters"], |outbox| outbox.dead > 0),
-        line(["is late", "are late"], is_late),
-    ];
-    lines.into_iter().flatten().collect()
+    alike.map(line).collect()
 }
 
 fn table(outboxes: &[OutboxStatus]) -> Markup {
@@ -131,7 +127,7 @@ fn row(outbox: &OutboxStatus) -> Markup {
             }
             @for (name, value, page) in cells {
                 td data-name=(name) {
-                    @if value == 0 { span.figure.hint { @if outbox.error.is_some() { "?" } @else { "0" } } } @else {
+                    @if value == 0 { span.figure.hint { @if outbox.error.is_some() || outbox.is_stale { "?" } @else { "0" } } } @else {
                         a.figure.bad[name == "Dead"] href=(url(page)) { @if name == "Longest wait" { (span(value)) } @else { (number(value)) } }
                     }
                 }

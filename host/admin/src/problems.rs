@@ -1,0 +1,199 @@
+//! The one list of a relay's problems. The overview, the API, `doctor` and the metric `outboxd_problems` all show it.
+//!
+//! Listing runs no statement, so it works while the database hangs.
+
+use std::sync::Arc;
+
+use outboxd_base::handler::{Handlers, adapt};
+use outboxd_base::plugins::Account;
+use outboxd_base::problems::Reports;
+use outboxd_base::times::span;
+use outboxd_brokers::Brokers;
+use outboxd_plugin::PluginInfo;
+use outboxd_store::{Listening, TopicStats};
+use serde::Serialize;
+
+use crate::fleet::{FleetAdmin, Outbox, Selection};
+use crate::operations::format::{counted, sentence};
+use crate::ui::link;
+use crate::{Admin, topics};
+
+/// A topic is late if a due message has waited this long, as in the alerts. Milliseconds.
+pub(crate) const LATE_MS: u64 = 300_000;
+/// A transaction is old at this age, as in `outboxd doctor` by default. Seconds.
+const OLD_S: f64 = 60.0;
+
+/// Something that needs an operator's attention.
+#[derive(Clone, Debug, Serialize, utoipa::ToSchema)]
+pub struct RelayProblem {
+    /// What it concerns, such as `claims` or `dead-letters`. Later versions may add kinds.
+    pub kind: &'static str,
+    /// Null on a relay with a single outbox, and for a problem of the whole relay.
+    pub outbox: Option<String>,
+    /// Null unless it concerns one topic.
+    pub topic: Option<String>,
+    /// One or two sentences, whose wording may change.
+    pub message: String,
+    /// The page of the admin UI that has the details.
+    #[serde(skip)]
+    pub(crate) page: Option<String>,
+}
+
+impl RelayProblem {
+    fn new(kind: &'static str, message: impl Into<String>) -> Self {
+        RelayProblem { kind, outbox: None, topic: None, message: message.into(), page: None }
+    }
+
+    fn see(self, page: impl Into<String>) -> Self {
+        RelayProblem { page: Some(page.into()), ..self }
+    }
+}
+
+/// What the counts don't say about a topic.
+#[derive(Clone, Copy, Default)]
+pub struct TopicFacts {
+    pub is_parked: bool,
+    pub is_unrouted: bool,
+    /// One of its unfinished messages has failed.
+    pub has_failed: bool,
+}
+
+/// Lists the problems of one outbox, and those of the relay.
+pub(crate) fn of_relay(admin: &Admin) -> Vec<RelayProblem> {
+    [of_outbox(admin), of_process(&admin.handlers, &(admin.plugins)(), &admin.brokers)].concat()
+}
+
+/// Lists the problems of the selected outboxes, and those of the relay.
+pub(crate) fn of_fleet(fleet: &FleetAdmin, selection: &Selection) -> Vec<RelayProblem> {
+    let discovery = selection.problems.iter().map(|line| RelayProblem::new("discovery", sentence(line) + "."));
+    let mut problems = Vec::from_iter(discovery);
+    if selection.outboxes.is_empty() {
+        problems.push(RelayProblem::new("discovery", "No outbox has been discovered yet."));
+    }
+    problems.extend(selection.outboxes.iter().flat_map(|outbox| of_member(outbox)));
+    problems.extend(of_process(&fleet.handlers, &(fleet.plugins)(), &fleet.brokers));
+    problems
+}
+
+pub(crate) fn of_member(outbox: &Outbox) -> Vec<RelayProblem> {
+    let mut problems = match &outbox.admin {
+        Ok(admin) => of_outbox(admin),
+        Err(why) => vec![RelayProblem::new("database", format!("The outbox is unavailable: {why}."))],
+    };
+    problems.iter_mut().for_each(|problem| problem.outbox = Some(outbox.name.clone()));
+    problems
+}
+
+fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
+    let snapshot = admin.snapshot.load();
+    let mut problems = Vec::new();
+    let mut add = |kind, message: &str| problems.push(RelayProblem::new(kind, message));
+    if snapshot.answers() {
+        if let Some(why) = admin.recent.why_stopped() {
+            add("stopped", &format!("This relay delivers nothing: {why}."));
+        }
+        match snapshot.counted_at {
+            None => add("counts", "The messages have not been counted yet."),
+            Some(_) if snapshot.is_stale() => {
+                add("counts", "The counts are outdated, because counting fails or is slow.")
+            }
+            Some(_) => {}
+        }
+        // The snapshot of an idle outbox is not renewed when its listener returns.
+        if snapshot.listening == Listening::Lost && admin.store.listening() != Listening::Yes
+            || admin.store.listening() == Listening::Lost
+        {
+            add(
+                "notifications",
+                "Notifications do not reach this relay. It polls for new messages, which takes a little longer.",
+            );
+        }
+        if let Some(holder) = snapshot.current_holder().filter(|holder| holder.age_s > Some(OLD_S)) {
+            let slower = "The database cannot remove deleted rows and gets slower.";
+            add("snapshot", &format!("{slower} A transaction has been kept open {}", holder.told()));
+        }
+        problems.extend(reported(&admin.recent.reports));
+    } else {
+        // Every other part of the outbox fails for this reason too.
+        add("database", "The database is unavailable or read-only. The numbers are from the last count.");
+    }
+    let facts =
+        |topic: &str| TopicFacts { has_failed: admin.recent.waits.has_failed(topic), ..topics::routing(admin, topic) };
+    problems.extend(of_topics(&snapshot.topics, facts));
+    problems
+}
+
+fn of_process(handlers: &Arc<dyn Handlers>, plugins: &[PluginInfo], brokers: &Brokers) -> Vec<RelayProblem> {
+    let down = brokers.list().into_iter().filter(|broker| broker.error.is_some());
+    let down = down
+        .map(|broker| RelayProblem::new("broker", format!("Broker {} is unavailable.", broker.name)).see("/#brokers"));
+    let mut problems = Vec::from_iter(down);
+    let mut add = |kind, message: String| problems.push(RelayProblem::new(kind, message).see("/#plugins"));
+    if plugins.is_empty() {
+        add("plugin", "This relay has no plugins.".into());
+    }
+    for plugin in plugins {
+        if plugin.error.is_some() {
+            add("plugin", format!("Plugin {} failed to load.", plugin.name));
+        } else if plugin.is_loading() {
+            add("plugin", format!("Plugin {} is still loading.", plugin.name));
+        }
+    }
+    for status in adapt(handlers.clone()).statuses() {
+        if let Some(Account::Shared { name, problem: Some(_) }) = &status.waits_for {
+            add(
+                "shared-limit",
+                format!("Plugin {} starts nothing, because its shared limit {name} is unavailable.", status.plugin),
+            );
+        }
+    }
+    problems.extend(reported(Reports::of_process()));
+    problems
+}
+
+fn reported(reports: &Reports) -> impl Iterator<Item = RelayProblem> {
+    reports.current().into_iter().map(|(kind, problem)| RelayProblem::new(kind, sentence(&problem) + "."))
+}
+
+/// Lists the problems that the counts show.
+pub fn of_topics(all: &[TopicStats], facts: impl Fn(&str) -> TopicFacts) -> Vec<RelayProblem> {
+    let mut problems = Vec::from_iter(all.iter().flat_map(|stats| of_topic(stats, facts(&stats.topic))));
+    if TopicStats::are_dead_estimated(all) && all.iter().all(|stats| stats.dead_letters() == 0) {
+        let message = "So many messages are discarded that the count may miss dead letters. Purge the discarded ones.";
+        problems.push(RelayProblem::new("counts", message));
+    }
+    problems
+}
+
+fn of_topic(stats: &TopicStats, facts: TopicFacts) -> Vec<RelayProblem> {
+    let page = |path: &str, state| link(path, &[("topic", Some(&stats.topic)), ("state", state)]);
+    let mut problems = Vec::new();
+    let mut add = |kind, what: &str, page: String| {
+        let problem = RelayProblem::new(kind, format!("{} {what}.", stats.topic)).see(page);
+        problems.push(RelayProblem { topic: Some(stats.topic.clone()), ..problem });
+    };
+    if stats.paused {
+        add("paused", "is paused", "/#topics".into());
+    } else if facts.is_parked {
+        add("parked", "is parked because its plugin keeps failing", "/#plugins".into());
+    } else if facts.is_unrouted && stats.live() > 0 {
+        add(
+            "unrouted",
+            &format!("has {} and no plugin on this relay", counted(stats.live(), "message")),
+            "/#plugins".into(),
+        );
+    } else if let Some(ms @ LATE_MS..) = stats.oldest_due_ms {
+        add("late", &format!("is {} late", span(ms)), page("/messages", Some("pending")));
+    }
+    if stats.blocked_keys > 0 {
+        let what = format!("has {} blocked by a dead letter", counted(stats.blocked_keys, "key"));
+        add("blocked-keys", &what, page("/keys", Some("blocked")));
+    }
+    if stats.dead_letters() > 0 {
+        add("dead-letters", &format!("has {}", counted(stats.dead_letters(), "dead letter")), page("/failures", None));
+    } else if stats.live() > 0 && stats.last_error.is_some() && (facts.has_failed || stats.dead == 0) {
+        // The last error of a topic without dead messages is that of a waiting one.
+        add("failing", "has failed messages that are waiting for a retry", page("/failures", None));
+    }
+    problems
+}

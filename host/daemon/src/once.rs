@@ -68,11 +68,7 @@ pub(super) async fn deliver_due(
             return Ok((stopped, Ok(())));
         }
     }
-    if let Some(mut known) = outbox.known_plugins.clone()
-        && let Err(error) = known.sync().await
-    {
-        warn!("cannot record which plugins have loaded: {error}");
-    }
+    outbox.record_plugins().await;
     let schedules = Vec::from_iter(handlers.schedules().into_iter().filter(is_own));
     let scheduled = Scheduler::of(outbox.name.clone()).publish_due(admin, &schedules).await;
     let stopped = deliver(relay, handlers, admin, shutdown).await.context("cannot deliver")?;

@@ -25,6 +25,10 @@ use crate::retention::LiveRetention;
 /// How often a relay that claims nothing reads the stamp.
 const STAMP_EVERY: Duration = Duration::from_secs(5);
 
+/// How often a relay that copies nothing records its subscribers. Thousands of idle outboxes must cost little.
+const SUBSCRIBERS_EVERY: Duration = Duration::from_secs(10);
+const IDLE_SUBSCRIBERS_EVERY: Duration = Duration::from_secs(180);
+
 pub struct OpenOutbox {
     pub store: Store,
     pub recent: Arc<Recent>,
@@ -33,10 +37,11 @@ pub struct OpenOutbox {
     dispatcher: Arc<Dispatcher>,
     poll_interval: Duration,
     /// `None` if the relay has no environment.
-    pub known_plugins: Option<KnownPlugins>,
+    known_plugins: Option<KnownPlugins>,
     guard: StampGuard,
     errors: KeptErrors,
-    _attached: Arc<AttachedOutbox>,
+    plugins: Arc<PluginHost>,
+    attached: Arc<AttachedOutbox>,
 }
 
 impl OpenOutbox {
@@ -51,7 +56,9 @@ impl OpenOutbox {
     ) -> Self {
         let recent = Arc::<Recent>::default();
         let for_plugins = StoreForPlugins::new(store.admin.clone(), recent.clone());
-        let _attached = plugins.attach(name.map(Into::into), Arc::new(for_plugins));
+        let attached = plugins.attach(name.map(Into::into), Arc::new(for_plugins));
+        // The first claim needs the subscribers' order. No event is copied while this fails, and its task reports that.
+        plugins.sync_subscribers(&attached).await.ok();
         let mut known_plugins = config
             .environment
             .clone()
@@ -70,7 +77,20 @@ impl OpenOutbox {
             poll_interval: config.relay.poll_interval,
             known_plugins,
             guard,
-            _attached,
+            plugins: plugins.clone(),
+            attached,
+        }
+    }
+
+    /// Does the work of the tasks that record plugins and subscribers, for a relay that runs once.
+    pub async fn record_plugins(&self) {
+        if let Some(mut known) = self.known_plugins.clone()
+            && let Err(error) = known.sync().await
+        {
+            warn!("cannot record which plugins have loaded: {error}");
+        }
+        if let Err(error) = self.plugins.sync_subscribers(&self.attached).await {
+            warn!("cannot record the subscribers: {error}");
         }
     }
 
@@ -139,6 +159,15 @@ impl OpenOutbox {
         let poll_interval = self.poll_interval;
         self.start_changing(tasks, move |store, cadence| cancellations::complete_until(store, poll_interval, cadence));
         self.start_changing(tasks, cancellations::purge_replace_keys_until);
+        let plugins = self.plugins.clone();
+        let attached = self.attached.clone();
+        self.start_changing(tasks, move |_, cadence| {
+            let plugins = plugins.clone();
+            let attached = attached.clone();
+            let every = if cadence.skips_passes() { IDLE_SUBSCRIBERS_EVERY } else { SUBSCRIBERS_EVERY };
+            let outage = cadence.outage("deploys", "recording the subscribers");
+            async move { plugins.sync_subscribers_until(&attached, every, outage, cadence.end).await }
+        });
         if let Some(known) = self.known_plugins.clone() {
             self.start_changing(tasks, move |_, cadence| known.clone().sync_until(cadence));
         }

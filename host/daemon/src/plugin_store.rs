@@ -37,6 +37,14 @@ impl PluginStore for StoreForPlugins {
         added
     }
 
+    async fn sightings(&self) -> Result<(i64, Vec<String>), String> {
+        self.admin.deploys().map_err(line)?.sightings().await.map_err(line)
+    }
+
+    async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), String> {
+        self.admin.deploys().map_err(line)?.change_sightings(add, remove).await.map_err(line)
+    }
+
     async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, String> {
         self.admin.deploys().map_err(line)?.key_backlog(topic, key, before).await.map_err(line)
     }

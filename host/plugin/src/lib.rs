@@ -34,6 +34,7 @@ mod rejection;
 mod reload;
 mod runtime;
 mod serving;
+mod sightings;
 mod test_cases;
 
 use outboxd_files::manifest;

@@ -4,16 +4,19 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use outboxd_base::handler::Handlers;
+use outboxd_base::outage::Outage;
 use outboxd_core::RetryPolicy;
 use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::cache::Cache;
 use super::manifest::Ceiling;
-use super::outboxes::{AttachedOutbox, PluginStore};
+use super::outboxes::{AttachedOutbox, PluginStore, READ_EVERY};
 use super::plugin_info::PluginInfo;
 use super::reload::{Loader, ManifestRules, MissingInsert, Problem, Read, Trust, Validator, Watch};
 use super::runtime::{Sandbox, SandboxOptions};
@@ -143,6 +146,37 @@ impl PluginHost {
     #[doc(hidden)]
     pub fn attach(&self, name: Option<Arc<str>>, store: Arc<dyn PluginStore>) -> Arc<AttachedOutbox> {
         self.registry.outboxes.attach(name, store)
+    }
+
+    /// Records the folder's subscribers in the outbox, and reads those of other relays.
+    #[doc(hidden)]
+    pub async fn sync_subscribers(&self, outbox: &AttachedOutbox) -> Result<(), String> {
+        self.registry.outboxes.sync(outbox, READ_EVERY).await?.error.clone().map_or(Ok(()), Err)
+    }
+
+    /// Syncs whenever the folder's subscribers change, and at an interval while it has any.
+    #[doc(hidden)]
+    pub async fn sync_subscribers_until(
+        &self,
+        outbox: &AttachedOutbox,
+        every: Duration,
+        mut outage: Outage,
+        end: CancellationToken,
+    ) {
+        let mut roster = self.registry.outboxes.roster.subscribe();
+        loop {
+            let has_subscribers = !roster.borrow_and_update().present.is_empty();
+            let synced = self.sync_subscribers(outbox).await;
+            outage.track(&synced);
+            let wait = match synced {
+                Ok(()) if has_subscribers => every,
+                Ok(()) => Duration::MAX,
+                Err(_) => READ_EVERY,
+            };
+            if end.run_until_cancelled(timeout(wait, roster.changed())).await.is_none() {
+                return;
+            }
+        }
     }
 
     #[doc(hidden)]

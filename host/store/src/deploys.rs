@@ -22,6 +22,12 @@ pub trait OutboxDeploys: Send + Sync {
     /// Records that a plugin has run in `environment`. Without one, it only notes that the record has begun.
     async fn add_loaded_plugin(&self, environment: &str, plugin: Option<&str>) -> Result<(), StoreError>;
 
+    /// Returns the database's time in milliseconds since the epoch, and the records of the subscribers that relays have seen.
+    async fn sightings(&self) -> Result<(i64, Vec<String>), StoreError>;
+
+    /// Adds records and then removes others. Each is a JSON object.
+    async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), StoreError>;
+
     /// Looks for a key's unfinished messages in an ordered topic, among those that were made `before` another.
     async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, StoreError>;
 

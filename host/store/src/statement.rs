@@ -109,7 +109,7 @@ macro_rules! with_common_names {
         $crate::statement::$apply! {
             $($arguments)*
             list show kept has_key_index stats waits keys key_wait key_backlog untried spaced ordered_topics applied ping
-            stamps stamp unstamp erase redrive retry_now take_back release_successors pause resume skip_key pause_key resume_key
+            stamps timed_stamps stamp unstamp erase redrive retry_now take_back release_successors pause resume skip_key pause_key resume_key
             listed statuses checkpoint history keep interventions tallies replay_facts oldest_delivery insert_copies
             payloads dedup_keys copies set_payload finished_page purge_ids
             counted_causes erase_cause erase_filter erase_endpoint_errors erase_keys erase_replacements

@@ -12,6 +12,7 @@ use super::{numbers, use_defaults, wait_for_rows, webhook, write};
 
 crate::on_every_database! {
     the_untried_copies_of_a_gap_are_discarded_and_can_be_redriven,
+    a_relay_that_starts_during_a_deploy_copies_for_the_missing_subscriber_until_it_is_disabled,
 }
 
 fn subscribe(stage: &Stage, name: &str, url: &str) {
@@ -115,6 +116,55 @@ fn the_untried_copies_of_a_gap_are_discarded_and_can_be_redriven(stage: Stage) {
     stage.outboxd(&["redrive", "--topic", "crm/orders", "--reason", "discarded"]).ok();
     wait_for_rows(&stage, "state <> 'delivered'", 0);
     assert_eq!(numbers(&receiver, "/crm"), [1, 2, 3, 4, 5, 6]);
+}
+
+fn a_relay_that_starts_during_a_deploy_copies_for_the_missing_subscriber_until_it_is_disabled(stage: Stage) {
+    let receiver = Receiver::start();
+    use_defaults(&stage, "");
+    subscribe(&stage, "crm", &receiver.url("/crm"));
+    subscribe(&stage, "lake", &receiver.url("/lake"));
+    let run = |numbers| {
+        publish(&stage, "k", numbers);
+        stage.outboxd(&["run", "--once"]).ok();
+    };
+    stage.outboxd(&["run", "--once"]).ok();
+
+    fs::remove_file(stage.plugins().join("crm.toml")).unwrap();
+    run(1..=5);
+    write(&stage.plugins().join("_crm.toml"), "");
+    run(6..=6);
+    fs::remove_file(stage.plugins().join("_crm.toml")).unwrap();
+    run(7..=7);
+    subscribe(&stage, "crm", &receiver.url("/crm"));
+    run(8..=8);
+
+    assert_eq!(numbers(&receiver, "/crm"), [1, 2, 3, 4, 5, 8]);
+    assert_eq!(numbers(&receiver, "/lake"), Vec::from_iter(1..=8));
+}
+
+#[test]
+fn relays_with_different_folders_copy_for_each_other_in_order_and_discard_nothing() {
+    let stage = Stage::any();
+    let receiver = Receiver::start();
+    use_defaults(&stage, "");
+    subscribe(&stage, "crm", &receiver.url("/crm"));
+    let unordered = webhook("component = 'builtin:webhook'\nsubscribe = ['orders']", &receiver.url("/lake"));
+    write(&stage.path().join("elsewhere/lake.toml"), unordered);
+    stage.outboxd(&["pause", "crm/orders"]).ok();
+    stage.outboxd(&["run", "--once"]).ok();
+    let elsewhere = stage.relay_with(&["--plugins", "elsewhere"]);
+    publish(&stage, "k", 1..=20);
+    wait_for_rows(&stage, "topic = 'lake/orders' and state = 'delivered'", 20);
+
+    let here = stage.relay();
+    here.wait_for_log("serves crm/orders");
+    elsewhere.terminate();
+    publish(&stage, "k", 21..=30);
+    stage.outboxd(&["resume", "crm/orders"]).ok();
+
+    wait_for_rows(&stage, "topic = 'crm/orders' and state = 'delivered'", 30);
+    wait_for_rows(&stage, "topic = 'lake/orders' and state in ('pending', 'held')", 10);
+    assert_eq!(numbers(&receiver, "/crm"), Vec::from_iter(1..=30));
 }
 
 #[test]

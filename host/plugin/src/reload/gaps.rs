@@ -8,9 +8,10 @@ use tracing::{Instrument as _, info, warn};
 
 use super::loader::{Folder, Loader};
 use super::scan::Scan;
-use super::subscriptions::{Event, GAP_MAX, GRACE, Listing};
+use super::subscriptions::{Event, GRACE, Listing};
 use crate::outboxes::AttachedOutbox;
 use crate::serving::{Declared, LAST_COPY_WITHIN, Registry};
+use crate::sightings::GAP_MAX;
 
 /// The delay after a failure to discard.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
@@ -28,6 +29,10 @@ impl Loader {
 
     fn publish_subscriptions(self: &Arc<Self>, folder: &Folder, events: Vec<Event>) {
         self.registry.declared.store(Arc::new(folder.subscriptions.declared()));
+        let roster = folder.subscriptions.roster();
+        if **self.registry.outboxes.roster.borrow() != roster {
+            self.registry.outboxes.roster.send_replace(Arc::new(roster));
+        }
         for event in events {
             match event {
                 Event::GapOpened { name } => {
@@ -64,8 +69,8 @@ impl Loader {
     }
 }
 
-/// Discards the copies that `gone` got `since` then, unless a manifest wants them by now. A second pass finds those that
-/// were still being written.
+/// Discards the copies that `gone` got `since` then, unless a manifest wants them by now, here or on another relay. A second pass
+/// finds those that were still being written.
 async fn discard(registry: Weak<Registry>, outbox: Weak<AttachedOutbox>, gone: Declared, since: Instant) {
     for mut delay in [GRACE, LAST_COPY_WITHIN] {
         loop {
@@ -75,7 +80,14 @@ async fn discard(registry: Weak<Registry>, outbox: Weak<AttachedOutbox>, gone: D
                 gone.has_copies_in(topic)
                     && !registry.declared.load().iter().any(|other| other.name == gone.name || other.claims(topic))
             };
-            let Err(error) = outbox.store.discard_untried(&is_surplus, since).await else { break };
+            let discarded = async {
+                let synced = registry.outboxes.sync(&outbox, Duration::ZERO).await?;
+                if synced.remembered.iter().any(|subscriber| subscriber.name == gone.name) {
+                    return Ok(());
+                }
+                outbox.store.discard_untried(&is_surplus, since).await
+            };
+            let Err(error) = discarded.await else { break };
             if delay != RETRY_DELAY {
                 warn!("cannot discard the copies of subscriber {}: {error}; retrying", gone.name);
             }

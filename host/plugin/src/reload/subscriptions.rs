@@ -14,17 +14,17 @@ use tokio::time::Instant;
 
 use super::manifests::{Destination, Flaw, Identity, ManifestFile};
 use crate::serving::{Declared, FormerName};
+use crate::sightings::{GAP_MAX, Roster, Subscriber};
 
 /// How long a file must be missing or shortened for that to count. Editors and rsync delete files and recreate them.
 pub(super) const GRACE: Duration = Duration::from_secs(2);
-
-/// How long a subscriber whose manifest is missing still gets copies.
-pub(super) const GAP_MAX: Duration = Duration::from_secs(600);
 
 /// The manifests that count for fan-out, by plugin name.
 #[derive(Default)]
 pub(super) struct Subscriptions {
     members: BTreeMap<String, Member>,
+    /// Each `_NAME.toml`, by `NAME`.
+    disabled: BTreeSet<String>,
     /// The plugins whose change is not accepted yet. They must be neither loaded, replaced nor unloaded.
     pub(super) deferred: BTreeSet<String>,
 }
@@ -93,6 +93,7 @@ impl Subscriptions {
         let mut before = std::mem::take(&mut self.members);
         before.retain(|_, old| old.declared.may_subscribe());
         self.deferred.clear();
+        self.disabled = listing.disabled.keys().cloned().collect();
         self.add_present(listing, &before);
         let mut events = self.find_renames(&mut before, now);
         for (name, old) in before {
@@ -127,6 +128,19 @@ impl Subscriptions {
 
     pub(super) fn declared(&self) -> Vec<Declared> {
         self.members.values().map(|member| member.declared.clone()).collect()
+    }
+
+    pub(super) fn roster(&self) -> Roster {
+        let mut roster = Roster { decided: self.disabled.clone(), ..Roster::default() };
+        for (name, Member { declared, presence, .. }) in &self.members {
+            roster.decided.remove(name);
+            if !matches!(presence, Presence::Missing { .. }) {
+                roster.present.extend(Subscriber::all_of(declared));
+                roster.decided.extend(declared.is_valid.then(|| name.clone()));
+                roster.decided.extend(declared.former_names.iter().map(|former| former.name.clone()));
+            }
+        }
+        roster
     }
 
     /// Code without a manifest owns the topic of its name. Returns whether a missing subscriber's code would thereby take a

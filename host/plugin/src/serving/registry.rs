@@ -201,9 +201,9 @@ impl Registry {
     }
 
     /// Returns the route of a topic that has subscribers.
-    fn fan_out_route(&self, topic: &str, set: &PluginSet) -> Option<Route> {
-        let serving: Vec<&Version> = set.plugins.iter().map(|plugin| &*plugin.version).collect();
-        let (fan_out, order) = FanOut::of(topic, &serving, &self.declared.load())?;
+    fn fan_out_route(&self, topic: &str, set: &Arc<PluginSet>) -> Option<Route> {
+        let fan_out = FanOut { set: set.clone(), declared: self.declared.load_full(), outboxes: self.outboxes.clone() };
+        let order = fan_out.order(topic)?;
         Some(self.copying_route(Arc::new(fan_out), order))
     }
 

@@ -1,20 +1,24 @@
 //! Fan-out. The host itself handles a topic that has subscribers, by publishing one copy for each.
 //!
-//! Subscribers are counted from the folder's manifests, not from what has loaded, because a message is copied only
+//! Subscribers are counted from the manifests that relays have seen, not from what has loaded, because a message is copied only
 //! once. A subscriber sees the original topic, so an owner's code works unchanged.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
 use outboxd_core::failure::Previous;
 use outboxd_core::{
-    Blame, Claim, CopyTopic, FollowUp, Lineage, Order, Outcome, Reason, Spreading, Subscription, TopicPattern,
+    Blame, Claim, CopyTopic, FollowUp, Lineage, Message, Order, Outcome, Reason, Spreading, Subscription, TopicPattern,
 };
 use tokio::time::Instant;
 
+use super::registry::PluginSet;
 use super::version::Version;
 use crate::manifest::Manifest;
+use crate::outboxes::{Outboxes, READ_EVERY};
+use crate::sightings::Subscriber;
 
 /// The plugin name that fan-out uses for concurrency and metrics. It is not a valid name for a real plugin.
 pub(super) const FAN_OUT_PLUGIN: &str = "(subscribers)";
@@ -138,32 +142,43 @@ pub(super) fn is_disowned(owner: &str, topic: &str, declared: &[Declared]) -> bo
 }
 
 /// Returns who gets a copy of `topic`. That is nobody unless a running version subscribes to it.
-fn recipients<'a>(topic: &str, serving: &[&'a Version], declared: &'a [Declared]) -> Vec<(&'a str, Order)> {
+fn recipients<'a>(
+    topic: &str,
+    set: &'a PluginSet,
+    declared: &'a [Declared],
+    remembered: &'a BTreeSet<Subscriber>,
+) -> Vec<(&'a str, Order)> {
     // A version whose manifest was disabled or renamed only delivers the copies that it has.
-    let subscribes = |version: &&&Version| {
+    let subscribes = |version: &&Version| {
         version.manifest.subscriptions.iter().any(|subscription| subscription.matches(topic))
             && declared.iter().any(|declared| *declared.name == *version.name)
     };
-    let present = serving.iter().filter(subscribes).map(|version| (&*version.name, version.manifest.order));
+    let present = set
+        .plugins
+        .iter()
+        .map(|plugin| &*plugin.version)
+        .filter(subscribes)
+        .map(|version| (&*version.name, version.manifest.order));
     let mut recipients: Vec<_> = present.collect();
     if !recipients.is_empty() {
         recipients.extend(declared.iter().filter_map(|declared| Some((&*declared.name, declared.wants(topic)?))));
+        recipients.extend(remembered.iter().filter_map(|other| Some((&*other.name, other.wants(topic, declared)?))));
     }
     recipients
 }
 
 /// Delivers a message by publishing its copies.
 pub(super) struct FanOut {
-    of_original: Vec<FollowUp>,
-    /// A subscription can match the topic of copies that have lost their plugin. Whoever subscribes to their original has
-    /// had that event, and another copy could match the subscription again, without end.
-    of_copy: Vec<FollowUp>,
+    pub(super) set: Arc<PluginSet>,
+    pub(super) declared: Arc<Vec<Declared>>,
+    pub(super) outboxes: Arc<Outboxes>,
 }
 
 impl FanOut {
-    /// Returns the handler of `topic` and its order, or `None` if its messages have to wait.
-    pub(super) fn of(topic: &str, serving: &[&Version], declared: &[Declared]) -> Option<(FanOut, Order)> {
-        let recipients_of = |topic| recipients(topic, serving, declared);
+    /// Returns the order of `topic`, or `None` if its messages have to wait.
+    pub(super) fn order(&self, topic: &str) -> Option<Order> {
+        let remembered = self.outboxes.remembered.load();
+        let recipients_of = |topic| recipients(topic, &self.set, &self.declared, &remembered);
         let waits_for_its_plugin = match CopyTopic::parse(topic) {
             Some(CopyTopic::Subscriber { name, original }) => {
                 recipients_of(original).iter().any(|(one, _)| *one == name)
@@ -172,23 +187,42 @@ impl FanOut {
             None => false,
         };
         let all = Some(recipients_of(topic)).filter(|all| !all.is_empty() && !waits_for_its_plugin)?;
-        let originals = std::iter::successors(CopyTopic::original_of(topic), |topic| CopyTopic::original_of(topic));
-        let served: Vec<&str> = originals.flat_map(recipients_of).map(|(name, _)| name).collect();
-        let new = all.iter().copied().filter(|(name, _)| !served.contains(name));
-        let (of_copy, Spreading { copies, order }) = (Spreading::to(new, topic).copies, Spreading::to(all, topic));
-        Some((FanOut { of_original: copies, of_copy }, order))
+        Some(Spreading::to(all, topic).order)
+    }
+
+    fn copies(&self, message: &Message, remembered: &BTreeSet<Subscriber>) -> Vec<FollowUp> {
+        let topic = &*message.topic;
+        let recipients_of = |topic| recipients(topic, &self.set, &self.declared, remembered);
+        let mut all = recipients_of(topic);
+        // A subscription can match the topic of copies that have lost their plugin. Whoever subscribes to their original has
+        // had that event, and another copy could match the subscription again, without end.
+        if Lineage::of(message) != Lineage::Original {
+            let originals = std::iter::successors(CopyTopic::original_of(topic), |topic| CopyTopic::original_of(topic));
+            let served: Vec<&str> = originals.flat_map(recipients_of).map(|(name, _)| name).collect();
+            all.retain(|(name, _)| !served.contains(name));
+        }
+        Spreading::to(all, topic).copies
     }
 }
 
 #[async_trait]
 impl Handler for FanOut {
-    async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, _: CallControl) -> CallResult {
-        let copies = if Lineage::of(&claim.message) == Lineage::Original { &self.of_original } else { &self.of_copy };
+    async fn attempt(&self, claim: &Arc<Claim>, _: &Previous, call: CallControl) -> CallResult {
+        let release = |reason, error| Handled::new(Outcome::Fault { reason, error, blame: Blame::Host }).into();
+        let copies = match self.outboxes.get(&call.outbox) {
+            Some(outbox) => match self.outboxes.sync(&outbox, READ_EVERY).await {
+                Ok(synced) => self.copies(&claim.message, &synced.remembered),
+                Err(error) => {
+                    return release(Reason::Overload, format!("cannot read the other relays' subscribers: {error}"));
+                }
+            },
+            None => self.copies(&claim.message, &BTreeSet::new()),
+        };
         if copies.is_empty() {
-            let error = "no plugin handles this copy, and the subscribers of its topic already got the original".into();
-            return Handled::new(Outcome::Fault { reason: Reason::Unrouted, error, blame: Blame::Host }).into();
+            let error = "no plugin handles this copy, and the subscribers of its topic already got the original";
+            return release(Reason::Unrouted, error.into());
         }
-        Handled { follow_ups: copies.clone(), ..Handled::new(Outcome::Success) }.into()
+        Handled { follow_ups: copies, ..Handled::new(Outcome::Success) }.into()
     }
 
     fn threads(&self) -> Option<tokio::runtime::Handle> {

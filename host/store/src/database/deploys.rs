@@ -19,6 +19,12 @@ const PROOF: &str = "this plugin version has delivered: ";
 /// The same for a plugin that has loaded. The JSON is a pair of the environment and the plugin.
 const LOADED: &str = "this environment has loaded this plugin: ";
 
+/// The same for a subscriber that a relay has seen.
+const SIGHTING: &str = "a relay has seen this subscriber lately: ";
+
+/// The longest key in the control table on MySQL, which would cut a longer one. Bytes.
+const KEY_BYTES_MAX: usize = 1001;
+
 /// The most proofs of one plugin. That leaves room for a canary, a rolling deploy and a rollback.
 const PROOFS_MAX: usize = 5;
 
@@ -77,6 +83,27 @@ impl<D: Database> OutboxDeploys for D {
     async fn add_loaded_plugin(&self, environment: &str, plugin: Option<&str>) -> Result<(), StoreError> {
         let key = format!("{LOADED}{}", serde_json::json!([environment, plugin]));
         self.execute(query!(self.sql().stamp, key)).await.map(drop)
+    }
+
+    async fn sightings(&self) -> Result<(i64, Vec<String>), StoreError> {
+        let rows: Vec<(i64, Option<Text>)> =
+            self.rows_for(Reader::Attempt, query!(self.sql().timed_stamps, SIGHTING)).await?;
+        let records = rows.iter().filter_map(|(_, key)| Some(key.as_ref()?.0.strip_prefix(SIGHTING)?.to_owned()));
+        Ok((rows.first().ok_or(sqlx::Error::RowNotFound)?.0, records.collect()))
+    }
+
+    async fn change_sightings(&self, add: &[String], remove: &[String]) -> Result<(), StoreError> {
+        let (add, too_long): (Vec<_>, Vec<_>) =
+            add.iter().partition(|record| SIGHTING.len() + record.len() <= KEY_BYTES_MAX);
+        for record in add {
+            self.execute_for_attempt(query!(self.sql().stamp, format!("{SIGHTING}{record}"))).await?;
+        }
+        for record in remove {
+            self.execute_for_attempt(query!(self.sql().unstamp, format!("{SIGHTING}{record}"), "")).await?;
+        }
+        too_long
+            .first()
+            .map_or(Ok(()), |record| Err(StoreError::Refused(format!("this subscription is too long: {record}"))))
     }
 
     async fn key_backlog(&self, topic: &str, key: &str, before: MessageId) -> Result<KeyBacklog, StoreError> {

@@ -1,0 +1,194 @@
+//! Remembers subscribers in the database, so that a relay copies events for those that it doesn't see in its own folder. It may
+//! have started during a deploy, or another relay may have other plugins.
+//!
+//! Each relay renews a *sighting* of every subscription in its folder. All times are the database's.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use outboxd_core::{OnDead, Order, Subscription, TopicPattern};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::outboxes::PluginStore;
+use crate::serving::Declared;
+
+/// How long a subscriber whose manifest is missing still gets copies.
+pub(crate) const GAP_MAX: Duration = Duration::from_secs(600);
+
+/// A sighting is renewed at this age.
+const RENEW_AFTER: Duration = Duration::from_secs(20);
+
+/// One subscription of a plugin.
+#[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Subscriber {
+    pub(crate) name: String,
+    topics: String,
+    order: StoredOrder,
+    /// Its name before a rename, which relays with the older folder still use.
+    former_name: Option<String>,
+}
+
+/// Only a strict order has to be kept while copying.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
+#[serde(rename_all = "lowercase")]
+enum StoredOrder {
+    None,
+    Block,
+    Skip,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Sighting {
+    subscriber: Subscriber,
+    seen_ms: i64,
+}
+
+/// What this relay's folder says about subscribers.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Roster {
+    pub(crate) present: BTreeSet<Subscriber>,
+    /// The names that have no other subscriptions: their manifest is valid, disabled or renamed.
+    pub(crate) decided: BTreeSet<String>,
+}
+
+/// The result of comparing an outbox's sightings with the roster.
+pub(crate) struct Synced {
+    roster: Arc<Roster>,
+    at: Instant,
+    /// The subscribers that some relay has seen lately.
+    pub(crate) remembered: BTreeSet<Subscriber>,
+    /// Why this relay's own sightings were not written.
+    pub(crate) error: Option<String>,
+}
+
+impl Subscriber {
+    pub(crate) fn all_of(declared: &Declared) -> impl Iterator<Item = Subscriber> {
+        let order = match declared.order {
+            Order::ByKey { on_dead: OnDead::Block } => StoredOrder::Block,
+            Order::ByKey { on_dead: OnDead::Skip } => StoredOrder::Skip,
+            Order::None | Order::Limited { .. } => StoredOrder::None,
+        };
+        declared.subscriptions.iter().map(move |subscription| Subscriber {
+            name: declared.name.clone(),
+            topics: subscription.to_string(),
+            order,
+            former_name: declared.former_names.last().map(|former| former.name.clone()),
+        })
+    }
+
+    /// Returns the order of its copies of `topic`. That is `None` if it gets none, or if a manifest in the folder speaks for it.
+    pub(crate) fn wants(&self, topic: &str, declared: &[Declared]) -> Option<Order> {
+        let copies = outboxd_core::CopyTopic::Subscriber { name: &self.name, original: topic };
+        let speaks_for_it = |own: &Declared| {
+            own.name == self.name
+                || own.was_named(&self.name)
+                || self.former_name.as_ref() == Some(&own.name)
+                || own.subscribes_to(topic) && own.claims(&copies.to_string())
+        };
+        if declared.iter().any(speaks_for_it) || !Subscription(TopicPattern::parse(&self.topics).ok()?).matches(topic) {
+            return None;
+        }
+        Some(match self.order {
+            StoredOrder::None => Order::None,
+            StoredOrder::Block => Order::ByKey { on_dead: OnDead::Block },
+            StoredOrder::Skip => Order::ByKey { on_dead: OnDead::Skip },
+        })
+    }
+}
+
+impl Synced {
+    pub(crate) fn is_current(&self, roster: &Arc<Roster>, age_max: Duration) -> bool {
+        Arc::ptr_eq(&self.roster, roster) && self.at.elapsed() < age_max
+    }
+
+    /// Reads the sightings, and writes those of the roster. It fails only if it can't read.
+    pub(crate) async fn run(
+        store: &dyn PluginStore,
+        roster: Arc<Roster>,
+        last: Option<&Synced>,
+    ) -> Result<Synced, String> {
+        let at = Instant::now();
+        let (now_ms, records) = store.sightings().await?;
+        let is_new = last.is_none_or(|last| !Arc::ptr_eq(&last.roster, &roster) || last.error.is_some());
+        let Plan { add, remove, remembered } = plan(records, &roster, is_new, now_ms);
+        let error = store.change_sightings(&add, &remove).await.err();
+        Ok(Synced { roster, at, remembered, error })
+    }
+}
+
+#[derive(Default)]
+struct Plan {
+    add: Vec<String>,
+    remove: Vec<String>,
+    remembered: BTreeSet<Subscriber>,
+}
+
+/// A subscription is ended only once, when the roster `is_new`. If it returns, another relay still has it.
+fn plan(records: Vec<String>, roster: &Roster, is_new: bool, now_ms: i64) -> Plan {
+    let mut plan = Plan::default();
+    for record in records {
+        // A newer relay may have written it.
+        let Ok(Sighting { subscriber, seen_ms }) = serde_json::from_str(&record) else { continue };
+        let age = Duration::from_millis(now_ms.abs_diff(seen_ms));
+        let is_over = match roster.present.contains(&subscriber) {
+            true => age >= RENEW_AFTER,
+            false => age >= GAP_MAX || is_new && roster.decided.contains(&subscriber.name),
+        };
+        if is_over {
+            plan.remove.push(record);
+        } else {
+            plan.remembered.insert(subscriber);
+        }
+    }
+    for subscriber in roster.present.difference(&plan.remembered) {
+        let sighting = Sighting { subscriber: subscriber.clone(), seen_ms: now_ms };
+        plan.add.push(serde_json::to_string(&sighting).expect("strings and numbers are valid JSON"));
+    }
+    plan.remembered.extend(roster.present.iter().cloned());
+    plan
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MINUTE_MS: i64 = 60_000;
+
+    fn with_crm() -> Roster {
+        let crm =
+            Subscriber { name: "crm".into(), topics: "orders".into(), order: StoredOrder::Block, former_name: None };
+        Roster { present: [crm].into(), decided: ["crm".into()].into() }
+    }
+
+    fn seen_at_zero() -> Vec<String> {
+        plan(vec![], &with_crm(), true, 0).add
+    }
+
+    #[test]
+    fn a_subscriber_is_remembered_for_ten_minutes_after_its_last_sighting() {
+        let before = plan(seen_at_zero(), &Roster::default(), true, 10 * MINUTE_MS - 1);
+        let after = plan(seen_at_zero(), &Roster::default(), false, 10 * MINUTE_MS);
+
+        assert!(before.remembered == with_crm().present && before.remove.is_empty());
+        assert!(after.remembered.is_empty() && after.remove == seen_at_zero());
+    }
+
+    #[test]
+    fn a_sighting_is_replaced_only_when_it_is_old() {
+        let fresh = plan(seen_at_zero(), &with_crm(), true, 1000);
+        let old = plan(seen_at_zero(), &with_crm(), false, MINUTE_MS);
+
+        assert!(fresh.add.is_empty() && fresh.remove.is_empty());
+        assert!(old.add.len() == 1 && old.remove == seen_at_zero());
+    }
+
+    #[test]
+    fn a_disabled_subscriber_is_removed_once_and_respected_if_another_relay_adds_it_again() {
+        let disabled = Roster { present: BTreeSet::new(), ..with_crm() };
+
+        assert_eq!(plan(seen_at_zero(), &disabled, true, 0).remove, seen_at_zero());
+        assert_eq!(plan(seen_at_zero(), &disabled, false, 0).remembered, with_crm().present);
+    }
+}

@@ -42,6 +42,8 @@ mod oversize;
 mod pacing;
 mod plugin_folder;
 mod plugin_list;
+mod privileges;
+mod problems;
 mod production;
 mod promises;
 mod publish_mysql;

@@ -109,7 +109,7 @@ fn an_unknown_limit_starts_nothing_and_sighup_adds_and_changes_it(stage: Stage) 
 }
 
 /// Runs a relay whose role has no privilege on the limits, and then the statement that it logs.
-fn follow_the_advice(stage: &Stage, url: &str, role: &str) {
+fn follow_the_advice(stage: &Stage, url: &str) {
     let receiver = install(stage);
     stage.configure(block(GUIDE, "Define the limit"));
     let relay = stage.relay_with(&["--database", url]);
@@ -120,8 +120,8 @@ fn follow_the_advice(stage: &Stage, url: &str, role: &str) {
     assert_eq!(receiver.count(), 0);
 
     let log = relay.log();
-    let (_, grant) = log.split_once("RELAY_ROLE").unwrap().0.rsplit_once("run: ").unwrap();
-    execute(&stage.database, &format!("{grant}{role}"));
+    let (_, grant) = log.split_once("run: ").unwrap();
+    execute(&stage.database, grant.split_once(';').unwrap().0);
 
     assert_eq!(stage.wait_until(&id, "delivered")["attempts"], 1);
 }
@@ -133,7 +133,7 @@ fn a_missing_privilege_on_postgres_stops_only_the_limits_plugins_until_it_is_gra
     execute(&stage.database, "create role unlimited login; grant all on all tables in schema public to unlimited");
     execute(&stage.database, "grant all on outbox_asleep to unlimited; revoke all on outbox_limits from unlimited");
 
-    follow_the_advice(&stage, &stage.database.replace("user=postgres", "user=unlimited"), "unlimited");
+    follow_the_advice(&stage, &stage.database.replace("user=postgres", "user=unlimited"));
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn a_missing_privilege_on_mysql_stops_only_the_limits_plugins_until_it_is_grante
         );
     }
 
-    follow_the_advice(&stage, &stage.database.replace("//root", "//unlimited"), "unlimited@localhost");
+    follow_the_advice(&stage, &stage.database.replace("//root", "//unlimited"));
 }
 
 #[test]

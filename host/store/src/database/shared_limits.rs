@@ -4,13 +4,13 @@ use async_trait::async_trait;
 
 use super::{Database, Reader, query};
 use crate::text::Text;
-use crate::{OutboxLimits, StoreError, StoredLimit};
+use crate::{Feature, OutboxLimits, StoreError, StoredLimit, privileges};
 
 #[async_trait]
 impl<D: Database> OutboxLimits for D {
     async fn read_limit(&self, name: &str) -> Result<StoredLimit, StoreError> {
         let rows = self.rows_for(Reader::Attempt, query!(self.sql().read_limit, name)).await;
-        let mut rows: Vec<(i64, Option<i64>, Option<Text>)> = rows?;
+        let mut rows: Vec<(i64, Option<i64>, Option<Text>)> = with_advice(self, rows).await?;
         let (now_us, revision, state) =
             rows.pop().ok_or_else(|| StoreError::Unavailable("it did not return its time".into()))?;
         Ok(StoredLimit { revision: revision.unwrap_or(0), state: state.map(Into::into).unwrap_or_default(), now_us })
@@ -21,6 +21,21 @@ impl<D: Database> OutboxLimits for D {
             0 => query!(self.sql().add_limit, name, state),
             _ => query!(self.sql().write_limit, name, state, revision),
         };
-        Ok(self.execute_for_attempt(write).await? > 0)
+        Ok(with_advice(self, self.execute_for_attempt(write).await).await? > 0)
+    }
+}
+
+/// MySQL reports a missing table as a missing privilege, so the advice covers both.
+async fn with_advice<T>(database: &impl Database, result: Result<T, StoreError>) -> Result<T, StoreError> {
+    match result {
+        Err(error) if error.is_missing_privilege() => {
+            Err(match privileges::missing(database, Feature::SharedLimits).await {
+                Ok(Some(grant)) => {
+                    StoreError::Broken(format!("{}; after \"outboxd migrate\", run: {grant};", error.reason()))
+                }
+                _ => error,
+            })
+        }
+        result => result,
     }
 }

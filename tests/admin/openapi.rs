@@ -138,7 +138,7 @@ async fn real_responses_of_every_route_validate() {
         ("messages/actions/discard", json!({})),
         ("messages/actions/discard", json!({ "topic": "a".repeat(1 << 20) })),
     ];
-    let lists = "stats outboxes relay plugins brokers schedules failures messages search?limit=1 causes activity keys openapi.json stats?key=a";
+    let lists = "stats problems outboxes relay plugins brokers schedules failures messages search?limit=1 causes activity keys openapi.json stats?key=a";
     let gets = |paths: Vec<&str>| Vec::from_iter(paths.into_iter().map(|path| (format!("/api/{path}"), None)));
     let mut requests = gets(lists.split(' ').chain([&*message, &*missing, "messages/7"]).collect());
     requests.extend(posts.map(|(path, body)| (format!("/api/{path}"), Some(body))));

@@ -138,7 +138,7 @@ async fn every_documented_list_works_without_an_outbox_or_asks_for_one() {
         covering += usize::from(answer.status == StatusCode::OK);
     }
 
-    assert_eq!(covering, 14);
+    assert_eq!(covering, 15);
 }
 
 #[tokio::test]

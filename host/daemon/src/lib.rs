@@ -86,6 +86,7 @@ impl Daemon {
     ) -> anyhow::Result<Option<Daemon>> {
         // Until this line, SIGHUP ends the process, as it does by default.
         let hangup = signal(SignalKind::hangup())?;
+        process::panics::report_from_now_on();
         let tasks = Tasks::default();
         tasks.start(systemd::alive_until);
         // Bind the address first, so that an error shows at once and the SSRF protection knows the port.

@@ -232,7 +232,7 @@ mod tests {
         std::fs::write(dir.path().join("outboxd.toml"), text).unwrap();
         let read = (reload.load)();
         let restart = read.map(|read| needs_restart(&before, &read.config)).unwrap_or_default();
-        reload.reload();
+        reload.reload().ok();
         (**reload.retention.global.load(), restart)
     }
 

@@ -16,7 +16,7 @@ const PAGE: u32 = 100_000;
 
 /// Discards the topic's messages that were added `since` then and have had no attempt.
 pub async fn discard(store: &dyn OutboxAdmin, topic: &str, since: Instant) -> Result<(), StoreError> {
-    if had_attempts(store, topic, since.elapsed() / 2).await {
+    if had_attempts(store, topic, since.elapsed() / 2).await? {
         info!("the copies in {topic:?} are not discarded, because another relay delivers them");
         return Ok(());
     }
@@ -34,11 +34,14 @@ pub async fn discard(store: &dyn OutboxAdmin, topic: &str, since: Instant) -> Re
 }
 
 /// Looks at the whole minutes `within` this time. Without the rollups, as on schema 4, no attempt is known.
-async fn had_attempts(store: &dyn OutboxAdmin, topic: &str, within: Duration) -> bool {
-    let Ok(rollups) = store.tallies(Period::Hour).await else { return false };
+async fn had_attempts(store: &dyn OutboxAdmin, topic: &str, within: Duration) -> Result<bool, StoreError> {
+    let rollups = match store.tallies(Period::Hour).await {
+        Err(StoreError::Broken(_)) => return Ok(false),
+        rollups => rollups?,
+    };
     let curves = Activity::new(&rollups, Period::Hour, &[topic.into()], true).total;
     let slots = within.as_millis() as usize / Period::Hour.slot_ms() as usize;
-    [curves.delivered, curves.failed].iter().any(|curve| curve.iter().rev().take(slots).any(|count| *count > 0))
+    Ok([curves.delivered, curves.failed].iter().any(|curve| curve.iter().rev().take(slots).any(|count| *count > 0)))
 }
 
 async fn record(store: &dyn OutboxAdmin, topic: &str, count: u64) {

@@ -3,7 +3,7 @@
 //!
 //! Each relay renews a *sighting* of every subscription in its folder. All times are the database's.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +19,9 @@ pub(crate) const GAP_MAX: Duration = Duration::from_secs(600);
 
 /// A sighting is renewed at this age.
 const RENEW_AFTER: Duration = Duration::from_secs(20);
+
+/// Every running relay has renewed its sightings within this time, unless the database was unavailable.
+const RENEWED_WITHIN: Duration = Duration::from_secs(240);
 
 /// One subscription of a plugin.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,6 +62,10 @@ pub(crate) struct Synced {
     at: Instant,
     /// The subscribers that some relay has seen lately.
     pub(crate) remembered: BTreeSet<Subscriber>,
+    /// When some relay last saw each subscriber, even if its sighting has been removed since.
+    pub(crate) seen_at: BTreeMap<String, Instant>,
+    /// When the last long outage ended. No relay could renew a sighting before, so none expires for a while.
+    resumed_at: Option<Instant>,
     /// Why this relay's own sightings were not written.
     pub(crate) error: Option<String>,
 }
@@ -82,7 +89,7 @@ impl Subscriber {
     pub(crate) fn wants(&self, topic: &str, declared: &[Declared]) -> Option<Order> {
         let copies = outboxd_core::CopyTopic::Subscriber { name: &self.name, original: topic };
         let speaks_for_it = |own: &Declared| {
-            own.name == self.name
+            own.name == self.name && own.is_valid && own.subscribes_to(topic)
                 || own.was_named(&self.name)
                 || self.former_name.as_ref() == Some(&own.name)
                 || own.subscribes_to(topic) && own.claims(&copies.to_string())
@@ -109,12 +116,22 @@ impl Synced {
         roster: Arc<Roster>,
         last: Option<&Synced>,
     ) -> Result<Synced, String> {
-        let at = Instant::now();
         let (now_ms, records) = store.sightings().await?;
+        let now = Instant::now();
         let is_new = last.is_none_or(|last| !Arc::ptr_eq(&last.roster, &roster) || last.error.is_some());
-        let Plan { add, remove, remembered } = plan(records, &roster, is_new, now_ms);
+        let resumed_at = last.and_then(|last| last.resumed_at(now));
+        let gap_max = if resumed_at.is_some() { Duration::MAX } else { GAP_MAX };
+        let Plan { add, remove, remembered, ages } = plan(records, &roster, is_new, gap_max, now_ms);
+        let mut seen_at = last.map(|last| last.seen_at.clone()).unwrap_or_default();
+        seen_at.extend(ages.into_iter().filter_map(|(name, age)| Some((name, now.checked_sub(age)?))));
         let error = store.change_sightings(&add, &remove).await.err();
-        Ok(Synced { roster, at, remembered, error })
+        Ok(Synced { roster, at: Instant::now(), remembered, seen_at, resumed_at, error })
+    }
+
+    /// A relay with subscribers syncs regularly, so a longer break was an outage.
+    fn resumed_at(&self, now: Instant) -> Option<Instant> {
+        let was_cut_off = !self.roster.present.is_empty() && now > self.at + RENEWED_WITHIN;
+        if was_cut_off { Some(now) } else { self.resumed_at.filter(|at| now < *at + RENEWED_WITHIN) }
     }
 }
 
@@ -123,18 +140,21 @@ struct Plan {
     add: Vec<String>,
     remove: Vec<String>,
     remembered: BTreeSet<Subscriber>,
+    /// The age of each name's latest sighting.
+    ages: BTreeMap<String, Duration>,
 }
 
 /// A subscription is ended only once, when the roster `is_new`. If it returns, another relay still has it.
-fn plan(records: Vec<String>, roster: &Roster, is_new: bool, now_ms: i64) -> Plan {
+fn plan(records: Vec<String>, roster: &Roster, is_new: bool, gap_max: Duration, now_ms: i64) -> Plan {
     let mut plan = Plan::default();
     for record in records {
         // A newer relay may have written it.
         let Ok(Sighting { subscriber, seen_ms }) = serde_json::from_str(&record) else { continue };
         let age = Duration::from_millis(now_ms.abs_diff(seen_ms));
+        plan.ages.entry(subscriber.name.clone()).and_modify(|least| *least = age.min(*least)).or_insert(age);
         let is_over = match roster.present.contains(&subscriber) {
             true => age >= RENEW_AFTER,
-            false => age >= GAP_MAX || is_new && roster.decided.contains(&subscriber.name),
+            false => age >= gap_max || is_new && roster.decided.contains(&subscriber.name),
         };
         if is_over {
             plan.remove.push(record);
@@ -163,22 +183,41 @@ mod tests {
     }
 
     fn seen_at_zero() -> Vec<String> {
-        plan(vec![], &with_crm(), true, 0).add
+        plan(vec![], &with_crm(), true, GAP_MAX, 0).add
     }
 
     #[test]
     fn a_subscriber_is_remembered_for_ten_minutes_after_its_last_sighting() {
-        let before = plan(seen_at_zero(), &Roster::default(), true, 10 * MINUTE_MS - 1);
-        let after = plan(seen_at_zero(), &Roster::default(), false, 10 * MINUTE_MS);
+        let before = plan(seen_at_zero(), &Roster::default(), true, GAP_MAX, 10 * MINUTE_MS - 1);
+        let after = plan(seen_at_zero(), &Roster::default(), false, GAP_MAX, 10 * MINUTE_MS);
 
         assert!(before.remembered == with_crm().present && before.remove.is_empty());
         assert!(after.remembered.is_empty() && after.remove == seen_at_zero());
     }
 
     #[test]
+    fn no_sighting_expires_until_the_other_relays_could_renew_it_after_an_outage() {
+        let at = Instant::now();
+        let synced = |at, resumed_at| Synced {
+            roster: Arc::new(with_crm()),
+            at,
+            remembered: BTreeSet::new(),
+            seen_at: BTreeMap::new(),
+            resumed_at,
+            error: None,
+        };
+        let back = at + GAP_MAX;
+
+        assert_eq!(synced(at, None).resumed_at(at + RENEW_AFTER), None);
+        assert_eq!(synced(at, None).resumed_at(back), Some(back));
+        assert_eq!(synced(back, Some(back)).resumed_at(back + RENEW_AFTER), Some(back));
+        assert_eq!(synced(back + RENEW_AFTER, Some(back)).resumed_at(back + RENEWED_WITHIN), None);
+    }
+
+    #[test]
     fn a_sighting_is_replaced_only_when_it_is_old() {
-        let fresh = plan(seen_at_zero(), &with_crm(), true, 1000);
-        let old = plan(seen_at_zero(), &with_crm(), false, MINUTE_MS);
+        let fresh = plan(seen_at_zero(), &with_crm(), true, GAP_MAX, 1000);
+        let old = plan(seen_at_zero(), &with_crm(), false, GAP_MAX, MINUTE_MS);
 
         assert!(fresh.add.is_empty() && fresh.remove.is_empty());
         assert!(old.add.len() == 1 && old.remove == seen_at_zero());
@@ -188,7 +227,7 @@ mod tests {
     fn a_disabled_subscriber_is_removed_once_and_respected_if_another_relay_adds_it_again() {
         let disabled = Roster { present: BTreeSet::new(), ..with_crm() };
 
-        assert_eq!(plan(seen_at_zero(), &disabled, true, 0).remove, seen_at_zero());
-        assert_eq!(plan(seen_at_zero(), &disabled, false, 0).remembered, with_crm().present);
+        assert_eq!(plan(seen_at_zero(), &disabled, true, GAP_MAX, 0).remove, seen_at_zero());
+        assert_eq!(plan(seen_at_zero(), &disabled, false, GAP_MAX, 0).remembered, with_crm().present);
     }
 }

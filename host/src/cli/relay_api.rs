@@ -16,10 +16,12 @@ use crate::config::database_name::whole_name;
 /// The longest wait of a command that also works without a relay.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Returns the JSON at `path`, or `None` if no relay of this outbox runs at the admin address.
+/// Returns the JSON at `path`, or `None` if no relay with this database URL and table runs at the admin address.
 pub async fn of_this_outbox(config: &Config, path: &str) -> anyhow::Result<Option<Value>> {
     let Some(address) = config.admin else { return Ok(None) };
-    if let Ok(Err(_refused)) = timeout(PATIENCE, TcpStream::connect(address)).await {
+    if let Ok(Err(error)) = timeout(PATIENCE, TcpStream::connect(address)).await
+        && error.kind() == std::io::ErrorKind::ConnectionRefused
+    {
         return Ok(None);
     }
     let relay = get(address, "/api/relay", config.token_for_reading(), PATIENCE).await?;

@@ -41,7 +41,9 @@ pub async fn show(global: &Global, id: &IdPart, json: bool) -> anyhow::Result<()
         output::line(format!("{:<10} {}", "outbox", found.name));
     }
     // The counts only tell whether the topic is paused, so the message is shown without them if they fail.
-    output::line(render(&story, &store.bounded_stats().await.unwrap_or_default()));
+    let topics = store.bounded_stats().await;
+    let topics = topics.inspect_err(|error| output::note(&format!("cannot tell whether the topic is paused: {error}")));
+    output::line(render(&story, &topics.unwrap_or_default()));
     Ok(())
 }
 

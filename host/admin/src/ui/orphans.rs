@@ -18,7 +18,12 @@ pub async fn list(admin: &Admin, plugins: &[PluginInfo]) -> Markup {
     let has_plugin =
         |topic: &str| admin.handlers.route(topic).is_some() || CopyTopic::parse(topic).is_some_and(is_loading);
     let found = find(&admin.snapshot.load().topics, has_plugin, &broken);
-    let found = confirmed(&*admin.store, found, Orphans::topic).await.unwrap_or_default();
+    let found = match confirmed(&*admin.store, found, Orphans::topic).await {
+        Ok(found) => found,
+        Err(error) => {
+            return html! { p.problem { "Copies without a plugin could not be checked: " (text(&error.to_string(), 500)) } };
+        }
+    };
     html! {
         @if !found.is_empty() {
             div #orphans .panel.pad {

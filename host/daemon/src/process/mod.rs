@@ -2,6 +2,7 @@
 
 mod log_format;
 pub mod logging;
+pub(crate) mod panics;
 pub mod proxy;
 pub mod shutdown;
 pub mod systemd;

@@ -82,7 +82,7 @@ async fn discard(registry: Weak<Registry>, outbox: Weak<AttachedOutbox>, gone: D
             };
             let discarded = async {
                 let synced = registry.outboxes.sync(&outbox, Duration::ZERO).await?;
-                if synced.remembered.iter().any(|subscriber| subscriber.name == gone.name) {
+                if synced.seen_at.get(&gone.name).is_some_and(|seen_at| *seen_at > since + GRACE) {
                     return Ok(());
                 }
                 outbox.store.discard_untried(&is_surplus, since).await

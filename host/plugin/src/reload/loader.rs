@@ -209,11 +209,11 @@ impl Loader {
         self.problems.skip(&scan.skipped);
         let mut missing = missing(&self.dir, scan);
         missing.extend(possible_subscribers(scan));
-        missing.extend(unknown_overrides(scan, &self.validator.sandbox.secrets));
-        missing.difference(&folder.missing_files).for_each(|warning| warn!("{warning}"));
-        // A relay without plugins is a problem of its own.
+        // A relay without plugins is a problem of its own. An unknown override is none, since it may be for another relay.
         let has_files = !scan.found.is_empty() || !scan.lone_manifests.is_empty();
         self.report.set(missing.first().filter(|_| has_files).cloned());
+        missing.extend(unknown_overrides(scan, &self.validator.sandbox.secrets));
+        missing.difference(&folder.missing_files).for_each(|warning| warn!("{warning}"));
         folder.missing_files = missing;
         scan.unused.difference(&folder.unused).for_each(|note| info!("{note}"));
         folder.unused.clone_from(&scan.unused);

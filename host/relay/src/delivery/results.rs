@@ -274,7 +274,7 @@ mod tests {
             let (results, batcher) = results(1000);
             submit(&results, count, flush_at).await;
             let begun = Instant::now();
-            tokio::spawn(batcher.run(LEASE, CancellationToken::new(), |_| None));
+            tokio::spawn(batcher.run(LEASE, Reports::default(), CancellationToken::new(), |_| None));
 
             results.wait_until_written().await;
 
@@ -287,7 +287,7 @@ mod tests {
         let (results, batcher) = results(permits);
         submit(&results, BUSY, FLUSH_AT).await;
         let begun = Instant::now();
-        tokio::spawn(batcher.run(LEASE, CancellationToken::new(), |_| None));
+        tokio::spawn(batcher.run(LEASE, Reports::default(), CancellationToken::new(), |_| None));
         tokio::task::yield_now().await;
         assert!(!results.all_is_written());
 
@@ -312,7 +312,7 @@ mod tests {
         let permits = results.permits.clone();
 
         drop(results);
-        batcher.run(LEASE, CancellationToken::new(), |_| None).await;
+        batcher.run(LEASE, Reports::default(), CancellationToken::new(), |_| None).await;
 
         assert_eq!(permits.available_permits(), 100);
     }

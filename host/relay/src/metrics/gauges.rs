@@ -10,7 +10,7 @@ use outboxd_base::handler::Handlers;
 use outboxd_base::outage::Outage;
 use outboxd_core::TOPIC_LABELS_MAX;
 use outboxd_store::{DueTopic, Listening, OutboxAdmin, OutboxStore, SnapshotHolder, TopicStats};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::waits::{LatestWaits, export_endpoints};
@@ -223,8 +223,8 @@ impl Counting {
 
     /// The lag comes from an index, so it stays current while counting is slow or fails.
     async fn read_lag(&mut self) {
-        // The delivery loop runs the same statement, and reports its failure.
-        let Ok(due) = self.outbox.due_topics().await else { return };
+        // The delivery loop runs the same statement, and reports its failure. A long sweep must not delay the next ping.
+        let Ok(Ok(due)) = timeout(FRESH / 3, self.outbox.due_topics()).await else { return };
         self.latest.rcu(|last| with_lag(last, &due.topics));
         if self.gauges == Gauges::Own {
             export_lag(&self.latest.load().topics, &mut self.exported);

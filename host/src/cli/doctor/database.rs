@@ -27,6 +27,12 @@ pub async fn examine(
         return Ok(findings);
     }
     let lacks_tables = fails("schema");
+    let unknown = if lacks_tables { Some("the schema is incomplete".into()) } else { folder.why_incomplete(config) };
+    if let Some(why) = unknown
+        && let Some(passed) = findings.iter_mut().find(|one| one.check == "privileges" && one.verdict == Verdict::Ok)
+    {
+        *passed = Finding::unknown("privileges", &why);
+    }
     let mut add = |check, found: Result<Vec<Finding>, StoreError>| match found {
         Ok(found) => findings.extend(found),
         Err(error) if lacks_tables && error.is_missing_object() => {}

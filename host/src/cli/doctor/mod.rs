@@ -44,7 +44,8 @@ pub async fn doctor(global: &Global, args: DoctorArgs) -> anyhow::Result<ExitCod
     findings.extend(credentials::examine(&config.credentials, &folder).await);
     findings.extend(brokers::examine(&config, &folder).await);
     all.extend(findings.into_iter().map(unnamed));
-    let of_relay = relay::examine(&config, &Vec::from_iter(all.iter().map(|finding| &finding.item))).await;
+    let of_relay =
+        relay::examine(&config, args.admin.is_some(), &Vec::from_iter(all.iter().map(|finding| &finding.item))).await;
     all.extend(of_relay.into_iter().map(unnamed));
     all.iter_mut().for_each(|Named { item, .. }| item.found = outboxd_base::redact::text(&item.found).into_owned());
     let worst = all.iter().map(|finding| finding.item.verdict).max();

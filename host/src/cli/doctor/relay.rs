@@ -11,16 +11,17 @@ const CHECK: &str = "relay";
 /// The most problems that get a finding of their own.
 const PROBLEMS_MAX: usize = 20;
 
-/// `known` are the findings so far, whose problems are not repeated.
-pub async fn examine(config: &Config, known: &[&Finding]) -> Vec<Finding> {
+/// The address `is_named` if a flag gave it, and otherwise no relay has to run. `known` are the findings so far, whose problems are not repeated.
+pub async fn examine(config: &Config, is_named: bool, known: &[&Finding]) -> Vec<Finding> {
     let Some(address) = config.admin else { return Vec::new() };
     let problems = match relay_api::of_this_outbox(config, "/api/problems").await {
         Ok(Some(problems)) => problems,
         Ok(None) => {
-            return vec![Finding::ok(
-                CHECK,
-                format!("none of this outbox runs at {address}; name another with --admin"),
-            )];
+            let found = format!("none with this database URL runs at {address}");
+            return vec![match is_named {
+                true => Finding::warn(CHECK, found, "check the address, and pass the relay's own URL"),
+                false => Finding::ok(CHECK, found + "; to see a running relay's problems, pass --admin"),
+            }];
         }
         Err(error) => return vec![Finding::unknown(CHECK, &format!("{error:#}"))],
     };

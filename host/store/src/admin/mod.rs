@@ -496,7 +496,7 @@ impl TopicStats {
     /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the dead messages of every topic, and missed those of a small one.
     #[doc(hidden)]
     pub fn are_dead_estimated(all: &[TopicStats]) -> bool {
-        all.iter().map(|stats| stats.dead).sum::<u64>() > EXACT_COUNT_MAX
+        all.iter().map(|stats| stats.dead).sum::<u64>() >= COUNTED_ROWS_MAX.unsigned_abs()
     }
 
     /// The number of dead letters that wait for an operator.

@@ -19,12 +19,16 @@ const ARRIVES_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) async fn pooler(session: &mut Session, server: &PgConnectOptions, options: &StoreOptions) -> Finding {
     const CHECK: &str = "pooler";
-    let is_shared = match within(session.is_shared(server)).await {
-        Ok(is_shared) => is_shared,
-        Err(error) => return Finding::warn(CHECK, format!("could not check for a pooler: {error}"), "try again"),
+    let asked = async {
+        let is_shared = within(session.is_shared(server)).await?;
+        Ok::<_, StoreError>((is_shared, !is_shared || within(begins(server)).await?))
+    };
+    let (is_shared, allows_transactions) = match asked.await {
+        Ok(found) => found,
+        Err(error) => return Finding::unknown(CHECK, &error),
     };
     match (is_shared, options.pooler) {
-        (true, _) if !within(begins(server)).await.unwrap_or(true) => Finding::fail(
+        (true, _) if !allows_transactions => Finding::fail(
             CHECK,
             "the URL points to a pooler in statement mode, which allows no transactions",
             "switch the pooler to transaction mode, or connect directly to the server",

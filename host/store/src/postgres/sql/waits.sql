@@ -1,17 +1,18 @@
 -- For each topic, the age in milliseconds of its oldest unfinished message that has failed, and of its oldest held one: $1
 -- as in unfinished.sql.
--- Without histories, the failed message that was published first stands for all.
+-- Without histories, the failed message with the most attempts stands for all, and of several the one that was published first.
 with recursive {unfinished}
 select
     coalesce(t.topic, ''),
     (extract(epoch from now()) * 1000)::bigint
-        - coalesce(t.failing_since_ms, (select {failing_since} from only {table} as m where m.id = t.first_failed::uuid limit 1)),
+        - coalesce(t.failing_since_ms, (select {failing_since} from only {table} as m where m.id = right(t.first_failed, 36)::uuid limit 1)),
     (extract(epoch from now() - t.held_since) * 1000)::bigint
 from (
     select
         m.topic,
         min({failing_since}) as failing_since_ms,
-        min(m.id::text collate "C") filter (where m.reason not in ('discarded', 'lapsed')) as first_failed,
+        min(lpad((2147483647::bigint - m.attempts)::text, 10, '0') || m.id::text collate "C")
+            filter (where m.reason not in ('discarded', 'lapsed')) as first_failed,
         min(greatest(m.available_at, 'epoch')) filter (where m.state = 'held' and m.available_at <= now()) as held_since
     from unfinished as m
     where m.state = 'held' or m.reason is not null

@@ -1,17 +1,17 @@
 -- For each topic, the age in milliseconds of its oldest unfinished message that has failed, and of its oldest held one: ?1
 -- as in unfinished.sql.
--- Without histories, the failed message that was published first stands for all.
+-- Without histories, the failed message with the most attempts stands for all, and of several the one that was published first.
 with recursive clock (now) as materialized (select {now}),
 {unfinished}
 select
     t.topic,
-    (select now from clock) - coalesce(t.failing_since_ms, (select {failing_since} from {table} as m where m.id = t.first_failed)),
+    (select now from clock) - coalesce(t.failing_since_ms, (select {failing_since} from {table} as m where m.id = substr(t.first_failed, 11))),
     (select now from clock) - max(t.held_since, 0)
 from (
     select
         m.topic,
         min({failing_since}) as failing_since_ms,
-        min(m.id) filter (where m.reason not in ('discarded', 'lapsed')) as first_failed,
+        min(printf('%010d', 2147483647 - m.attempts) || m.id) filter (where m.reason not in ('discarded', 'lapsed')) as first_failed,
         min(cast(m.available_at as integer)) filter (where m.state = 'held' and m.available_at <= (select now from clock)) as held_since
     from unfinished as m
     where m.state = 'held' or m.reason is not null

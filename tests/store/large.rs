@@ -156,3 +156,42 @@ async fn many_dead_letters_are_estimated_beside_a_failing_topic(store: TestStore
     assert_eq!((stats[2].pending, stats[2].last_error.as_deref()), (2, Some("busy")));
     assert!(waits.iter().any(|waits| waits.topic == "failing" && waits.failed.is_some()), "{waits:?}");
 }
+
+mod after_an_outage {
+    use super::*;
+
+    /// Ten topics each have 100,000 dead letters and a backlog of 150,000. The newest dead letters have a history of 20 attempts.
+    async fn counting_ends_within_the_timeout(store: TestStore) {
+        let entry = format!(r#"{{"at_ms":1,"result":"retry","error":"{}"}}"#, "x".repeat(250));
+        let history = format!("[{}]", vec![entry; 20].join(","));
+        for (state, count, history) in [
+            ("dead", 900_000, "[]"),
+            ("dead", 100_000, &history),
+            ("pending", 750_000, "[]"),
+            ("pending", 750_000, "[]"),
+        ] {
+            let columns = "topic, payload, state, attempts, reason, last_error, history";
+            let values = format!("'topic.' || (n % 10), '1', '{state}', 20, 'retry', 'busy', '{history}'");
+            store
+                .execute(&format!("insert into outbox ({columns}) select {values} from {}", numbers(count)))
+                .await
+                .unwrap();
+        }
+
+        let stats = store.admin.bounded_stats().await.unwrap();
+        store.admin.waits().await.unwrap();
+
+        assert!(stats.len() == 10 && TopicStats::are_estimated(&stats));
+        for topic in &stats {
+            assert!(topic.dead.abs_diff(100_000) < 25_000 && topic.pending.abs_diff(150_000) < 35_000, "{topic:?}");
+        }
+    }
+
+    #[tokio::test]
+    #[ignore = "takes minutes; tests/long outage runs it"]
+    async fn on_every_database() {
+        counting_ends_within_the_timeout(TestStore::sqlite().await).await;
+        counting_ends_within_the_timeout(TestStore::postgres().await).await;
+        counting_ends_within_the_timeout(TestStore::mysql().await).await;
+    }
+}

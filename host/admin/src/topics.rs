@@ -25,7 +25,7 @@ pub struct Topic {
     pub stats: TopicStats,
     /// False until the first count has succeeded. The counts are then unknown, and their zeros mean nothing.
     pub is_counted: bool,
-    /// The counts above 100,000 may be estimates. So may `dead`, if the whole outbox has that many.
+    /// The counts may be estimates, because the topic or its outbox has over 100,000 undelivered messages.
     pub is_estimate: bool,
     /// The counts are unknown or more than two minutes old, because counting fails or is slow.
     pub is_stale: bool,
@@ -39,12 +39,12 @@ impl Topic {
     /// Returns a function that adds what this relay knows to a topic's counts.
     fn seen_by(admin: &Admin) -> impl Fn(TopicStats) -> Topic {
         let snapshot = admin.snapshot.load_full();
-        let are_dead_estimated = TopicStats::are_dead_estimated(&snapshot.topics);
+        let are_estimated = TopicStats::are_estimated(&snapshot.topics);
         move |stats| {
             let routing = routing(admin, &stats.topic);
             Topic {
                 is_counted: snapshot.counted_at.is_some(),
-                is_estimate: are_dead_estimated || stats.is_estimate(),
+                is_estimate: are_estimated || stats.is_estimate(),
                 is_stale: snapshot.is_stale(),
                 unrouted: routing.is_unrouted,
                 parked: routing.is_parked,

@@ -248,7 +248,7 @@ pub struct StatsArgs {
     /// Admin address of a running relay, used to find parked topics, or "off" [default: 127.0.0.1:8787]
     #[arg(long, value_name = "ADDR|off", env = "OUTBOXD_ADMIN", hide_env_values = true)]
     pub admin: Option<String>,
-    /// Count every undelivered message, instead of estimating those above 100,000 per topic and state
+    /// Count every undelivered message, instead of estimating them if there are over 100,000
     #[arg(long)]
     pub exact: bool,
     /// Print JSON

@@ -19,7 +19,7 @@ use crate::config::{Config, Overrides, Purpose};
 struct Row {
     #[serde(flatten)]
     stats: TopicStats,
-    /// The counts above 100,000 may be estimates. So may `dead`, if the whole outbox has that many.
+    /// The counts may be estimates, because the topic or its outbox has over 100,000 undelivered messages.
     is_estimate: bool,
     /// No plugin handles the topic: its messages wait and spend no attempt. The relay at the admin address knows; the
     /// plugins folder is read if none answers.
@@ -61,9 +61,9 @@ pub async fn stats(global: &Global, args: StatsArgs) -> anyhow::Result<()> {
     }
     let mut rows = Vec::new();
     for Target { name, handle: topics, .. } in counted {
-        let are_dead_estimated = TopicStats::are_dead_estimated(&topics);
+        let are_estimated = TopicStats::are_estimated(&topics);
         let lines = topics.into_iter().map(|stats| {
-            let is_estimate = !is_exact && (are_dead_estimated || stats.is_estimate());
+            let is_estimate = !is_exact && (are_estimated || stats.is_estimate());
             Line::Topic(row(&name, stats, is_estimate, &routed, relay.as_ref()))
         });
         let before = rows.len();

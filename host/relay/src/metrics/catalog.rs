@@ -32,7 +32,7 @@ const GROUPS: &[(&str, &[Metric])] = &[
         Metric(Gauge, "outboxd_discovery_problem{entry,kind}",
             "1 while an entry of `[outboxes]` misses outboxes, by kind: failed, skipped-names or skipped-shards"),
         Metric(Gauge, "outboxd_messages{topic,state}",
-            "Messages in the outbox. The delivered count is an estimate in large tables, and so is any other above 100,000"),
+            "Messages in the outbox. The delivered count is an estimate in large tables, and so are the others beside over 100,000 undelivered messages"),
         Metric(Gauge, "outboxd_counts_stale", "1 while the counts are unknown or more than two minutes old. Only without `[outboxes]`"),
         Metric(Gauge, "outboxd_oldest_due_seconds{topic}", "How long the oldest due message has waited"),
         Metric(Gauge, "outboxd_oldest_waiting_seconds{topic,cause}",

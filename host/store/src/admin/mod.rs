@@ -43,7 +43,8 @@ pub trait OutboxAdmin: OutboxRecords + crate::OutboxSchedules + crate::OutboxEnd
     /// messages, not with the delivered ones.
     async fn stats(&self) -> Result<Vec<TopicStats>, StoreError>;
 
-    /// Like [`OutboxAdmin::stats`], but a topic's cost is bounded. See [`TopicStats::is_estimate`].
+    /// Like [`OutboxAdmin::stats`], but its cost is bounded. See [`TopicStats::is_estimate`]. If the outbox has more than 100,000
+    /// dead or 200,000 undelivered messages, smaller counts may be estimates too.
     async fn bounded_stats(&self) -> Result<Vec<TopicStats>, StoreError> {
         self.stats().await
     }
@@ -452,6 +453,9 @@ pub struct SpacedTopic {
 const EXACT_COUNT_MAX: u64 = 100_000;
 /// The most that a bounded count reads from one range of an index, which also has those in flight.
 pub(crate) const COUNTED_ROWS_MAX: i64 = 110_000;
+/// The same for a first count, which is enough for a small outbox. Its estimates stand if the outbox has too many messages.
+pub(crate) const QUICK_ROWS_MAX: i64 = 5000;
+const TOO_MANY: u64 = 200_000;
 
 /// The numbers of one topic.
 #[derive(Clone, Debug, Default, Serialize, utoipa::ToSchema)]
@@ -491,6 +495,16 @@ impl TopicStats {
     /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the undelivered messages of this topic.
     pub fn is_estimate(&self) -> bool {
         (self.pending + self.processing).max(self.held).max(self.dead) > EXACT_COUNT_MAX
+    }
+
+    /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the counts of any topic, because of the outbox's size.
+    #[doc(hidden)]
+    pub fn are_estimated(all: &[TopicStats]) -> bool {
+        TopicStats::are_too_many(all) || TopicStats::are_dead_estimated(all)
+    }
+
+    pub(crate) fn are_too_many(all: &[TopicStats]) -> bool {
+        all.iter().map(|stats| stats.live() + stats.dead).sum::<u64>() >= TOO_MANY
     }
 
     /// Whether [`OutboxAdmin::bounded_stats`] may have estimated the dead messages of every topic, and missed those of a small one.

@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use outboxd_core::MessageId;
 
 use super::{Database, Reader, query};
-use crate::admin::COUNTED_ROWS_MAX;
 use crate::admin::PAYLOAD_SHOWN_BYTES_MAX;
 use crate::admin::purge::past_refused;
+use crate::admin::{COUNTED_ROWS_MAX, QUICK_ROWS_MAX};
 use crate::row::{DetailRow, SpacedRow};
 use crate::text::Text;
 use crate::{
@@ -40,6 +40,13 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn bounded_stats(&self) -> Result<Vec<TopicStats>, StoreError> {
+        let quick: Vec<TopicStats> = self.stats_rows(Some(QUICK_ROWS_MAX)).await.map(converted)?;
+        let is_cut = |count: u64| count >= QUICK_ROWS_MAX.unsigned_abs();
+        let is_exact = !is_cut(quick.iter().map(|stats| stats.dead).sum())
+            && !quick.iter().any(|stats| is_cut(stats.pending + stats.processing) || is_cut(stats.held));
+        if is_exact || TopicStats::are_too_many(&quick) {
+            return Ok(quick);
+        }
         self.stats_rows(Some(COUNTED_ROWS_MAX)).await.map(converted)
     }
 
@@ -48,7 +55,7 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn waits(&self) -> Result<Vec<TopicWaits>, StoreError> {
-        self.rows(self.waits_query(COUNTED_ROWS_MAX).await?).await.map(TopicWaits::from_rows)
+        self.rows(self.waits_query(QUICK_ROWS_MAX).await?).await.map(TopicWaits::from_rows)
     }
 
     async fn key_wait(&self, topic: &str, key: &str) -> Result<KeyWait, StoreError> {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
+use outboxd_test_support::http::wait_until;
 use outboxd_test_support::receiver::{Answer, Received, Receiver};
 use outboxd_test_support::tools::tool;
 use outboxd_test_support::wait_for;
@@ -27,7 +28,7 @@ fn relay(stage: &Stage, target: &Receiver, collector: &str, each_ms: &str) -> Re
     configure(stage, collector);
     stage.install_webhook(&target.url("/orders"));
     let resource = ("OTEL_RESOURCE_ATTRIBUTES", "host.name=here,service.name=another");
-    stage.relay_in(&[("OTEL_BSP_SCHEDULE_DELAY", each_ms), resource])
+    stage.start(&["--admin", "127.0.0.1:0"], &[("OTEL_BSP_SCHEDULE_DELAY", each_ms), resource])
 }
 
 fn configure(stage: &Stage, collector: &str) {
@@ -170,6 +171,8 @@ fn a_collector_that_is_away_is_said_once_and_stops_no_delivery() {
     relay.wait_for_log("sending spans to the collector fails");
 
     assert_eq!(relay.log().matches("sending spans to the collector fails").count(), 1);
+    wait_until(&relay.admin(), "/api/problems", r#""kind":"traces""#);
+    wait_until(&relay.admin(), "/metrics", r#"outboxd_problems{kind="traces"} 1"#);
     relay.terminate();
 }
 

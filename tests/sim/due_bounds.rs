@@ -135,6 +135,6 @@ fn slow_sweeps_hold_up_claims_only_if_no_other_task_starts_them() {
         planned_sweeps.extend(poll.is_sweep().then_some(second));
     }
 
-    // The first three measure a sweep.
-    assert_eq!(planned_sweeps, [0, 1, 2, 150, 180]);
+    // The first three measure a sweep. The other task gets 45 seconds after the end of its last one.
+    assert_eq!(planned_sweeps, [0, 1, 2, 151, 181]);
 }

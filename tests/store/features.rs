@@ -59,7 +59,7 @@ async fn an_upgraded_outbox_needs_the_command_and_a_new_one_does_not(store: Test
     enable_features(&store.options).await.unwrap();
 
     assert_eq!(store.admin.schema().await.unwrap(), Schema::NEW);
-    assert_eq!(doctor_says(&store).await.contains("on outbox_replacements"), !store.options.url.starts_with("sqlite"));
+    assert_eq!(doctor_says(&store).await, "cancel, replace and binary payloads are on");
     assert_eq!(store.cancel(TOPIC, "k").await.unwrap(), [1, 0, 0]);
 }
 

@@ -264,8 +264,8 @@ async fn a_producer_that_may_only_insert_wakes_a_relay() {
 #[ignore = "needs PostgreSQL"]
 async fn a_role_with_the_rights_that_the_page_names_publishes_in_every_way() {
     const PAGE: &str = include_str!("../../docs/reference/sql.md");
-    let (_, grant) = PAGE.split_once("## Privileges").expect("the section");
-    let grant = grant.split('`').nth(1).expect("the producer's grant comes first");
+    let (_, grant) = PAGE.split_once("A producer needs `").expect("the producer's grant");
+    let (grant, _) = grant.split_once('`').expect("its end");
     let store = TestStore::postgres().await;
     store
         .execute(&format!("create role seller login; grant usage on schema shop to seller; {grant} to seller"))

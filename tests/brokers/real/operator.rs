@@ -20,7 +20,9 @@ fn an_outage_shows_everywhere_and_its_messages_arrive_afterwards() {
     stage.wait_for_retry(&id, &["unavailable", "broker \"events\""]);
     stage.wait_for_finding("fail", "cannot be reached");
     assert!(get(&admin, "/metrics").contains("outboxd_broker_up{broker=\"events\"} 0"));
+    assert!(get(&admin, "/metrics").contains("outboxd_problems{kind=\"broker\"} 1"));
     assert!(get(&admin, "/").contains("<small class=\"tag\">down"));
+    assert!(get(&admin, "/").contains("Broker events is unavailable."));
     assert_eq!(relay.log().matches("reaching broker \"events\" fails").count(), 1);
 
     peer.revive();

@@ -52,7 +52,7 @@ pub fn fleet_router(fleet: FleetAdmin) -> Router {
 }
 
 async fn metrics(State(fleet): State<FleetAdmin>) -> String {
-    let problems = crate::problems::of_fleet(&fleet, &fleet.outboxes.select(None));
+    let problems = fleet.problems(&fleet.outboxes.select(None));
     crate::exposition::render(&fleet.metrics, &(fleet.plugins)(), &problems)
 }
 

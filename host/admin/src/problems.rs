@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use outboxd_base::handler::{Handlers, adapt};
+use outboxd_base::handler::{Handlers, Route, adapt};
 use outboxd_base::plugins::Account;
 use outboxd_base::problems::Reports;
 use outboxd_base::times::span;
@@ -13,10 +13,9 @@ use outboxd_plugin::PluginInfo;
 use outboxd_store::{Listening, TopicStats};
 use serde::Serialize;
 
-use crate::fleet::{FleetAdmin, Outbox, Selection};
+use crate::Admin;
 use crate::operations::format::{counted, sentence};
 use crate::ui::link;
-use crate::{Admin, topics};
 
 /// A topic is late if a due message has waited this long, as in the alerts. Milliseconds.
 pub(crate) const LATE_MS: u64 = 300_000;
@@ -40,7 +39,7 @@ pub struct RelayProblem {
 }
 
 impl RelayProblem {
-    fn new(kind: &'static str, message: impl Into<String>) -> Self {
+    pub(crate) fn new(kind: &'static str, message: impl Into<String>) -> Self {
         RelayProblem { kind, outbox: None, topic: None, message: message.into(), page: None }
     }
 
@@ -58,33 +57,23 @@ pub struct TopicFacts {
     pub has_failed: bool,
 }
 
+impl TopicFacts {
+    pub(crate) fn of(admin: &Admin, topic: &str) -> Self {
+        let route = admin.handlers.route(topic);
+        TopicFacts {
+            is_parked: route.as_ref().is_some_and(Route::is_parked),
+            is_unrouted: route.is_none(),
+            has_failed: admin.recent.waits.has_failed(topic),
+        }
+    }
+}
+
 /// Lists the problems of one outbox, and those of the relay.
 pub(crate) fn of_relay(admin: &Admin) -> Vec<RelayProblem> {
     [of_outbox(admin), of_process(&admin.handlers, &(admin.plugins)(), &admin.brokers)].concat()
 }
 
-/// Lists the problems of the selected outboxes, and those of the relay.
-pub(crate) fn of_fleet(fleet: &FleetAdmin, selection: &Selection) -> Vec<RelayProblem> {
-    let discovery = selection.problems.iter().map(|line| RelayProblem::new("discovery", sentence(line) + "."));
-    let mut problems = Vec::from_iter(discovery);
-    if selection.outboxes.is_empty() {
-        problems.push(RelayProblem::new("discovery", "No outbox has been discovered yet."));
-    }
-    problems.extend(selection.outboxes.iter().flat_map(|outbox| of_member(outbox)));
-    problems.extend(of_process(&fleet.handlers, &(fleet.plugins)(), &fleet.brokers));
-    problems
-}
-
-pub(crate) fn of_member(outbox: &Outbox) -> Vec<RelayProblem> {
-    let mut problems = match &outbox.admin {
-        Ok(admin) => of_outbox(admin),
-        Err(why) => vec![RelayProblem::new("database", format!("The outbox is unavailable: {why}."))],
-    };
-    problems.iter_mut().for_each(|problem| problem.outbox = Some(outbox.name.clone()));
-    problems
-}
-
-fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
+pub(crate) fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
     let snapshot = admin.snapshot.load();
     let mut problems = Vec::new();
     let mut add = |kind, message: &str| problems.push(RelayProblem::new(kind, message));
@@ -117,13 +106,11 @@ fn of_outbox(admin: &Admin) -> Vec<RelayProblem> {
         // Every other part of the outbox fails for this reason too.
         add("database", "The database is unavailable or read-only. The numbers are from the last count.");
     }
-    let facts =
-        |topic: &str| TopicFacts { has_failed: admin.recent.waits.has_failed(topic), ..topics::routing(admin, topic) };
-    problems.extend(of_topics(&snapshot.topics, facts));
+    problems.extend(of_topics(&snapshot.topics, |topic| TopicFacts::of(admin, topic)));
     problems
 }
 
-fn of_process(handlers: &Arc<dyn Handlers>, plugins: &[PluginInfo], brokers: &Brokers) -> Vec<RelayProblem> {
+pub(crate) fn of_process(handlers: &Arc<dyn Handlers>, plugins: &[PluginInfo], brokers: &Brokers) -> Vec<RelayProblem> {
     let down = brokers.list().into_iter().filter(|broker| broker.error.is_some());
     let down = down
         .map(|broker| RelayProblem::new("broker", format!("Broker {} is unavailable.", broker.name)).see("/#brokers"));

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use outboxd_base::handler::Route;
 use outboxd_store::{Period, StoreError, TopicStats};
 use serde::Serialize;
 use tokio::time::timeout;
@@ -41,13 +40,13 @@ impl Topic {
         let snapshot = admin.snapshot.load_full();
         let are_estimated = TopicStats::are_estimated(&snapshot.topics);
         move |stats| {
-            let routing = routing(admin, &stats.topic);
+            let facts = TopicFacts::of(admin, &stats.topic);
             Topic {
                 is_counted: snapshot.counted_at.is_some(),
                 is_estimate: are_estimated || stats.is_estimate(),
                 is_stale: snapshot.is_stale(),
-                unrouted: routing.is_unrouted,
-                parked: routing.is_parked,
+                unrouted: facts.is_unrouted,
+                parked: facts.is_parked,
                 stats,
             }
         }
@@ -56,15 +55,6 @@ impl Topic {
     /// Whether messages wait until an operator does something.
     pub fn is_stuck(&self) -> bool {
         self.parked || self.stats.paused || self.stats.blocked_keys > 0 || (self.unrouted && self.stats.live() > 0)
-    }
-}
-
-pub fn routing(admin: &Admin, topic: &str) -> TopicFacts {
-    let route = admin.handlers.route(topic);
-    TopicFacts {
-        is_parked: route.as_ref().is_some_and(Route::is_parked),
-        is_unrouted: route.is_none(),
-        has_failed: false,
     }
 }
 

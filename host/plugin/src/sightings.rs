@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::outboxes::PluginStore;
-use crate::serving::Declared;
 
 /// How long a subscriber whose manifest is missing still gets copies.
 pub(crate) const GAP_MAX: Duration = Duration::from_secs(600);
@@ -30,7 +29,7 @@ pub(crate) struct Subscriber {
     topics: String,
     order: StoredOrder,
     /// Its name before a rename, which relays with the older folder still use.
-    former_name: Option<String>,
+    pub(crate) former_name: Option<String>,
 }
 
 /// Only a strict order has to be kept while copying.
@@ -71,30 +70,18 @@ pub(crate) struct Synced {
 }
 
 impl Subscriber {
-    pub(crate) fn all_of(declared: &Declared) -> impl Iterator<Item = Subscriber> {
-        let order = match declared.order {
+    pub(crate) fn new(name: String, subscription: &Subscription, order: Order, former_name: Option<String>) -> Self {
+        let order = match order {
             Order::ByKey { on_dead: OnDead::Block } => StoredOrder::Block,
             Order::ByKey { on_dead: OnDead::Skip } => StoredOrder::Skip,
             Order::None | Order::Limited { .. } => StoredOrder::None,
         };
-        declared.subscriptions.iter().map(move |subscription| Subscriber {
-            name: declared.name.clone(),
-            topics: subscription.to_string(),
-            order,
-            former_name: declared.former_names.last().map(|former| former.name.clone()),
-        })
+        Subscriber { name, topics: subscription.to_string(), order, former_name }
     }
 
-    /// Returns the order of its copies of `topic`. That is `None` if it gets none, or if a manifest in the folder speaks for it.
-    pub(crate) fn wants(&self, topic: &str, declared: &[Declared]) -> Option<Order> {
-        let copies = outboxd_core::CopyTopic::Subscriber { name: &self.name, original: topic };
-        let speaks_for_it = |own: &Declared| {
-            own.name == self.name && own.is_valid && own.subscribes_to(topic)
-                || own.was_named(&self.name)
-                || self.former_name.as_ref() == Some(&own.name)
-                || own.subscribes_to(topic) && own.claims(&copies.to_string())
-        };
-        if declared.iter().any(speaks_for_it) || !Subscription(TopicPattern::parse(&self.topics).ok()?).matches(topic) {
+    /// Returns the order of its copies of `topic`, or `None` if it gets none.
+    pub(crate) fn wants(&self, topic: &str) -> Option<Order> {
+        if !Subscription(TopicPattern::parse(&self.topics).ok()?).matches(topic) {
             return None;
         }
         Some(match self.order {

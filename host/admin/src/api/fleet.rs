@@ -25,7 +25,7 @@ use crate::operations::events::Event;
 use crate::operations::find::{self, Found};
 use crate::operations::stable_ids::row_id;
 use crate::operations::traffic::Traffic;
-use crate::problems::{self, RelayProblem};
+use crate::problems::RelayProblem;
 use crate::query::{Fields, KeysQuery, parse_id};
 use crate::{schedules, topics};
 
@@ -100,7 +100,7 @@ async fn list_topics(Extension(selection): Selected) -> Response {
 }
 
 async fn list_problems(State(fleet): State<FleetAdmin>, Extension(selection): Selected) -> Json<Vec<RelayProblem>> {
-    Json(problems::of_fleet(&fleet, &selection))
+    Json(fleet.problems(&selection))
 }
 
 async fn list_brokers(State(fleet): State<FleetAdmin>) -> Json<Vec<Broker>> {

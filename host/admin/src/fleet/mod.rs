@@ -14,6 +14,8 @@ use secrecy::SecretString;
 pub use self::outboxes::{Outbox, Outboxes};
 pub(crate) use self::outboxes::{OutboxStatus, Selection};
 use crate::RelayInfo;
+use crate::operations::format::sentence;
+use crate::problems::{self, RelayProblem};
 
 /// What all outboxes share. The fields are those of [`crate::Admin`].
 #[derive(Clone)]
@@ -30,6 +32,18 @@ pub struct FleetAdmin {
 }
 
 impl FleetAdmin {
+    /// Lists the problems of the selected outboxes, and those of the relay.
+    pub(crate) fn problems(&self, selection: &Selection) -> Vec<RelayProblem> {
+        let discovery = selection.problems.iter().map(|line| RelayProblem::new("discovery", sentence(line) + "."));
+        let mut problems = Vec::from_iter(discovery);
+        if selection.outboxes.is_empty() {
+            problems.push(RelayProblem::new("discovery", "No outbox has been discovered yet."));
+        }
+        problems.extend(selection.outboxes.iter().flat_map(|outbox| outbox.problems()));
+        problems.extend(problems::of_process(&self.handlers, &(self.plugins)(), &self.brokers));
+        problems
+    }
+
     pub(crate) fn relay(&self) -> RelayInfo {
         RelayInfo {
             version: self.version,

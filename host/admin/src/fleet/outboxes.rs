@@ -15,6 +15,7 @@ use crate::error::Problem;
 use crate::operations::across::{Across, Target, Unavailable};
 use crate::operations::filter::IdPart;
 use crate::operations::merged::HasStore;
+use crate::problems::{self, RelayProblem};
 use crate::topics;
 
 /// The longest wait for one outbox in a request to several.
@@ -171,6 +172,15 @@ impl Outbox {
         self.responding().map_or_else(Some, |admin| admin.recent.why_stopped())
     }
 
+    pub(super) fn problems(&self) -> Vec<RelayProblem> {
+        let mut problems = match &self.admin {
+            Ok(admin) => problems::of_outbox(admin),
+            Err(why) => vec![RelayProblem::new("database", format!("The outbox is unavailable: {why}."))],
+        };
+        problems.iter_mut().for_each(|problem| problem.outbox = Some(self.name.clone()));
+        problems
+    }
+
     pub(crate) fn status(&self) -> OutboxStatus {
         let topics = self.admin.as_ref().map(topics::by_name).unwrap_or_default();
         let sum = |count: fn(&TopicStats) -> u64| topics.iter().map(|topic| count(&topic.stats)).sum::<u64>();
@@ -184,7 +194,7 @@ impl Outbox {
             oldest_due_ms: topics.iter().filter_map(|topic| topic.stats.oldest_due_ms).max(),
             stuck_topics: topics.iter().filter(|topic| topic.is_stuck()).count() as u64,
             is_stale: self.admin.as_ref().map_or(true, |admin| admin.snapshot.load().is_stale()),
-            problems: crate::problems::of_member(self).len() as u64,
+            problems: self.problems().len() as u64,
         }
     }
 }

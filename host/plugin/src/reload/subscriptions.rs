@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::manifests::{Destination, Flaw, Identity, ManifestFile};
 use crate::serving::{Declared, FormerName};
-use crate::sightings::{GAP_MAX, Roster, Subscriber};
+use crate::sightings::{GAP_MAX, Roster};
 
 /// How long a file must be missing or shortened for that to count. Editors and rsync delete files and recreate them.
 pub(super) const GRACE: Duration = Duration::from_secs(2);
@@ -135,7 +135,7 @@ impl Subscriptions {
         for (name, Member { declared, presence, .. }) in &self.members {
             roster.decided.remove(name);
             if !matches!(presence, Presence::Missing { .. }) {
-                roster.present.extend(Subscriber::all_of(declared));
+                roster.present.extend(declared.subscribers());
                 roster.decided.extend(declared.is_valid.then(|| name.clone()));
                 roster.decided.extend(declared.former_names.iter().map(|former| former.name.clone()));
             }

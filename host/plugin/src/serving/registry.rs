@@ -201,9 +201,15 @@ impl Registry {
     }
 
     /// Returns the route of a topic that has subscribers.
-    fn fan_out_route(&self, topic: &str, set: &Arc<PluginSet>) -> Option<Route> {
-        let fan_out = FanOut { set: set.clone(), declared: self.declared.load_full(), outboxes: self.outboxes.clone() };
-        let order = fan_out.order(topic)?;
+    fn fan_out_route(&self, topic: &str, set: &PluginSet) -> Option<Route> {
+        let serving = set.plugins.iter().map(|plugin| plugin.version.clone()).collect();
+        let fan_out = FanOut {
+            topic: topic.into(),
+            serving,
+            declared: self.declared.load_full(),
+            outboxes: self.outboxes.clone(),
+        };
+        let order = fan_out.order()?;
         Some(self.copying_route(Arc::new(fan_out), order))
     }
 

@@ -14,7 +14,6 @@ use outboxd_core::{
 };
 use tokio::time::Instant;
 
-use super::registry::PluginSet;
 use super::version::Version;
 use crate::manifest::Manifest;
 use crate::outboxes::{Outboxes, READ_EVERY};
@@ -77,6 +76,22 @@ impl Declared {
             dead_letter_topic,
             former_names: vec![],
         }
+    }
+
+    pub(crate) fn subscribers(&self) -> impl Iterator<Item = Subscriber> {
+        self.subscriptions.iter().map(|subscription| {
+            let former_name = self.former_names.last().map(|former| former.name.clone());
+            Subscriber::new(self.name.clone(), subscription, self.order, former_name)
+        })
+    }
+
+    /// Whether this manifest decides about the copies of `topic` for a subscriber that the database remembers.
+    fn speaks_for(&self, other: &Subscriber, topic: &str) -> bool {
+        let copies = CopyTopic::Subscriber { name: &other.name, original: topic };
+        self.name == other.name && self.is_valid && self.subscribes_to(topic)
+            || self.was_named(&other.name)
+            || other.former_name.as_ref() == Some(&self.name)
+            || self.subscribes_to(topic) && self.claims(&copies.to_string())
     }
 
     pub(crate) fn may_subscribe(&self) -> bool {
@@ -144,41 +159,38 @@ pub(super) fn is_disowned(owner: &str, topic: &str, declared: &[Declared]) -> bo
 /// Returns who gets a copy of `topic`. That is nobody unless a running version subscribes to it.
 fn recipients<'a>(
     topic: &str,
-    set: &'a PluginSet,
+    serving: &'a [Arc<Version>],
     declared: &'a [Declared],
     remembered: &'a BTreeSet<Subscriber>,
 ) -> Vec<(&'a str, Order)> {
     // A version whose manifest was disabled or renamed only delivers the copies that it has.
-    let subscribes = |version: &&Version| {
+    let subscribes = |version: &&Arc<Version>| {
         version.manifest.subscriptions.iter().any(|subscription| subscription.matches(topic))
             && declared.iter().any(|declared| *declared.name == *version.name)
     };
-    let present = set
-        .plugins
-        .iter()
-        .map(|plugin| &*plugin.version)
-        .filter(subscribes)
-        .map(|version| (&*version.name, version.manifest.order));
+    let present = serving.iter().filter(subscribes).map(|version| (&*version.name, version.manifest.order));
     let mut recipients: Vec<_> = present.collect();
     if !recipients.is_empty() {
         recipients.extend(declared.iter().filter_map(|declared| Some((&*declared.name, declared.wants(topic)?))));
-        recipients.extend(remembered.iter().filter_map(|other| Some((&*other.name, other.wants(topic, declared)?))));
+        let others = remembered.iter().filter(|other| !declared.iter().any(|own| own.speaks_for(other, topic)));
+        recipients.extend(others.filter_map(|other| Some((&*other.name, other.wants(topic)?))));
     }
     recipients
 }
 
 /// Delivers a message by publishing its copies.
 pub(super) struct FanOut {
-    pub(super) set: Arc<PluginSet>,
+    pub(super) topic: String,
+    pub(super) serving: Vec<Arc<Version>>,
     pub(super) declared: Arc<Vec<Declared>>,
     pub(super) outboxes: Arc<Outboxes>,
 }
 
 impl FanOut {
-    /// Returns the order of `topic`, or `None` if its messages have to wait.
-    pub(super) fn order(&self, topic: &str) -> Option<Order> {
-        let remembered = self.outboxes.remembered.load();
-        let recipients_of = |topic| recipients(topic, &self.set, &self.declared, &remembered);
+    /// Returns the topic's order, or `None` if its messages have to wait.
+    pub(super) fn order(&self) -> Option<Order> {
+        let (topic, remembered) = (&*self.topic, self.outboxes.remembered.load());
+        let recipients_of = |topic| recipients(topic, &self.serving, &self.declared, &remembered);
         let waits_for_its_plugin = match CopyTopic::parse(topic) {
             Some(CopyTopic::Subscriber { name, original }) => {
                 recipients_of(original).iter().any(|(one, _)| *one == name)
@@ -191,8 +203,8 @@ impl FanOut {
     }
 
     fn copies(&self, message: &Message, remembered: &BTreeSet<Subscriber>) -> Vec<FollowUp> {
-        let topic = &*message.topic;
-        let recipients_of = |topic| recipients(topic, &self.set, &self.declared, remembered);
+        let topic = &*self.topic;
+        let recipients_of = |topic| recipients(topic, &self.serving, &self.declared, remembered);
         let mut all = recipients_of(topic);
         // A subscription can match the topic of copies that have lost their plugin. Whoever subscribes to their original has
         // had that event, and another copy could match the subscription again, without end.

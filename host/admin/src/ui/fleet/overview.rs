@@ -13,7 +13,7 @@ use crate::fleet::{FleetAdmin, OutboxStatus, Selection};
 use crate::operations::activity::Activity;
 use crate::operations::format::number;
 use crate::operations::traffic::Traffic;
-use crate::problems::{self, LATE_MS, RelayProblem};
+use crate::problems::{LATE_MS, RelayProblem};
 use crate::query::Fields;
 use crate::ui::context::{outbox_field, relative, url};
 use crate::ui::frame::{Page, Shown};
@@ -39,7 +39,7 @@ pub async fn show(
     let (loaded, brokers) = ((fleet.plugins)(), fleet.brokers.list());
     let limits = selection.opened().next().map(|(_, admin)| plugins::statuses(admin)).unwrap_or_default();
     let mut outboxes: Vec<OutboxStatus> = selection.outboxes.iter().map(|outbox| outbox.status()).collect();
-    let problems = summary(problems::of_fleet(&fleet, &selection));
+    let problems = summary(fleet.problems(&selection));
     let hint = html! { "Outboxes: " (number(outboxes.len() as u64)) "." };
     outboxes.retain(|outbox| outbox.name.to_lowercase().contains(&name.unwrap_or_default().to_lowercase()));
     outboxes.sort_by_key(|one| {

@@ -192,6 +192,9 @@ mod after_an_outage {
     async fn on_every_database() {
         counting_ends_within_the_timeout(TestStore::sqlite().await).await;
         counting_ends_within_the_timeout(TestStore::postgres().await).await;
-        counting_ends_within_the_timeout(TestStore::mysql().await).await;
+        let mysql = TestStore::mysql().await;
+        // With the default of 128 MB, inserting the rows takes several times as long.
+        mysql.execute("set global innodb_buffer_pool_size = 4294967296").await.unwrap();
+        counting_ends_within_the_timeout(mysql).await;
     }
 }

@@ -278,21 +278,14 @@ fn hung_tenants_keep_neither_the_relay_nor_the_commands_from_a_healthy_one_at_th
     let id = fleet.publish(&healthy, "{}");
     let (relay, _) = fleet.relay();
 
-    // On a busy machine, the healthy tenant can miss a command's timeout of five seconds too, so a command gets three tries.
-    let stage = &fleet.stage;
-    let unavailable = |shown: &str| shown.matches("the database is unavailable").count();
-    let run = |command: &str| {
-        let mut tries = std::iter::repeat_with(|| stage.outboxd(&[command]).stdout);
-        let shown = tries.by_ref().take(2).find(|shown| unavailable(shown) <= hung.len());
-        shown.or_else(|| tries.next()).unwrap()
-    };
     std::thread::scope(|scope| {
-        let [stats, doctor] = ["stats", "doctor"].map(|command| scope.spawn(move || run(command)));
+        let stage = &fleet.stage;
+        let [stats, doctor] = ["stats", "doctor"].map(|command| scope.spawn(move || stage.outboxd(&[command]).stdout));
         wait_until_open(&relay, &format!("tenants/{}", database_name(&healthy)));
         assert!(!relay.log().contains("cannot open the outbox"), "it waited for a timeout: {}", relay.log());
         fleet.wait_until(&healthy, &id, "delivered");
         for shown in [stats, doctor].map(|command| command.join().unwrap()) {
-            assert_eq!(unavailable(&shown), hung.len(), "{shown}");
+            assert_eq!(shown.matches("the database is unavailable").count(), hung.len(), "{shown}");
             assert!(shown.contains(database_name(&healthy)), "{shown}");
         }
     });

@@ -55,13 +55,13 @@ fn forward(mut client: TcpStream, mut server: UnixStream, paused: &Names, hang: 
     client.set_nodelay(true)?;
     let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
     spawn(move || copy(&mut from, &mut to));
-    // Both protocols name the database in the client's first packet, and end it with a zero byte.
+    // Without a password, both protocols name the database between zero bytes in the client's first packet.
     let (mut login, mut bytes) = (None, [0; 16 << 10]);
     while let Ok(count @ 1..) = client.read(&mut bytes) {
         let is_let_in = login.is_none() && hang == Hang::AfterLogin;
         let login = login.get_or_insert_with(|| String::from_utf8_lossy(&bytes[..count]).into_owned());
         if is_let_in
-            || !paused.lock().expect("no holder panics").iter().any(|name| login.contains(&format!("{name}\0")))
+            || !paused.lock().expect("no holder panics").iter().any(|name| login.contains(&format!("\0{name}\0")))
         {
             server.write_all(&bytes[..count])?;
         }

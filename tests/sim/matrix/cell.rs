@@ -7,10 +7,10 @@ use outboxd_core::{OnDead, Order};
 
 /// A target's name is its kind and its flags. "ra" sends `Retry-After`. "head" puts as many refused messages first. "hidden"
 /// tenants have no path or key of their own. With "unique", every message has its own key. A "late" refusal takes as long
-/// as a call.
+/// as a call. A "wide" tenant has a third of the messages instead of a fifth.
 const TARGETS: &str = "unlimited queues four second-ra second minute-ra minute lockout-ra lockout blip-ra third tenant-503 \
     tenant-ra tenant-head-503 tenant-head-ra outage slower bucket second-ra-unique half-429 most tenant-hidden-ra \
-    tenant-hidden-head-ra chokes laggards second-ra-twice";
+    tenant-hidden-head-ra chokes laggards second-ra-twice single tenant-hangs tenant-hidden-wide-429";
 
 pub const BATCH: usize = 10;
 
@@ -95,6 +95,15 @@ impl Cell {
         self.slots.unwrap_or(if self.shape == Shape::Batches { 4 } else { 16 })
     }
 
+    /// How many requests a target that queues or refuses the others works on. Each relay sends at least two.
+    pub fn workers(&self) -> usize {
+        match self.target {
+            "single" => self.relays,
+            "four" => 4,
+            _ => 16,
+        }
+    }
+
     pub fn order(&self) -> Order {
         match self.shape {
             Shape::Plain | Shape::Batches => Order::None,
@@ -113,11 +122,12 @@ impl Cell {
         } else {
             7.0
         };
-        let rate = quota.min(0.7 * self.first_slots().min(if self.has("four") { 4 } else { 16 }) as f64 / self.call);
+        let rate = quota.min(0.7 * self.first_slots().min(self.workers()) as f64 / self.call);
+        let tenants = if self.has("wide") { 3 } else { 5 };
         let head = if self.has("head") { self.messages } else { 0 };
         let mut published = 0.0;
         let message = |number| {
-            let tenant = if number < head { 0 } else { rng.usize(..5) };
+            let tenant = if number < head { 0 } else { rng.usize(..tenants) };
             if self.is_stream && number >= head {
                 published -= (1.0 - rng.f64()).ln() / rate;
             }

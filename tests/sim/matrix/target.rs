@@ -64,6 +64,8 @@ pub struct Figures {
     /// Per message.
     pub refusals: f64,
     pub holds: f64,
+    /// Those of messages that the target would have accepted.
+    pub timeouts: f64,
 }
 
 impl Target {
@@ -117,7 +119,7 @@ impl Target {
                 }
             }
             Ok(_) if took > self.cell.timeout() => {
-                state.timeouts += 1;
+                state.timeouts += usize::from(!is_bad);
                 Response { status: None, retry_after: None }
             }
             Ok((queued, _)) => {
@@ -147,6 +149,7 @@ impl Target {
             p99: late[(late.len() - 1) * 99 / 100],
             refusals: per_message(state.refusals),
             holds: per_message(state.holds),
+            timeouts: per_message(state.timeouts),
         }
     }
 }
@@ -169,7 +172,7 @@ impl State {
         }
         let server = self.servers.entry(message.key.filter(|_| cell.shape == Shape::Endpoints)).or_default();
         let kind = cell.target.split('-').next().unwrap_or_default();
-        server.free_at.resize(if kind == "four" { 4 } else { 16 }, 0.0);
+        server.free_at.resize(cell.workers(), 0.0);
         server.check_quota(kind, self.phase, now).map_err(|wait| (429, wait))?;
         let since_onset = now - self.onset;
         let luck = self.luck[numbers[0]].f64();
@@ -180,7 +183,7 @@ impl State {
             "third" => luck < 1.0 / 3.0,
             "half" => luck < 0.5,
             "most" => luck < 0.8,
-            _ => is_bad,
+            _ => is_bad && !cell.has("hangs"),
         };
         if is_refused {
             return Err((if cell.has("ra") || cell.has("429") { 429 } else { 503 }, 30.0));
@@ -188,11 +191,12 @@ impl State {
         let is_slower = matches!(kind, "slower" | "chokes") && since_onset >= 0.0;
         let usual = match kind {
             "laggards" if message.tenant == 0 => 0.7 * cell.timeout().as_secs_f64(),
+            _ if is_bad => 2.0 * cell.timeout().as_secs_f64(),
             _ if is_slower => 3.0 * cell.call,
             _ => cell.call,
         };
         let work = usual * (0.75 + 0.5 * self.rng.f64());
-        if !(matches!(kind, "queues" | "four") || (kind == "chokes" && is_slower)) {
+        if !(matches!(kind, "queues" | "four" | "single") || (kind == "chokes" && is_slower)) {
             return Ok((0.0, work));
         }
         let begin = now.max(server.free_at[0]);

@@ -19,7 +19,7 @@ pub fn retry_slots(slots: usize) -> usize {
 }
 
 /// How many of the messages of a claim may be retries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RetryShare {
     /// While first attempts wait: up to half of the plugin's slots.
     pub contended: usize,

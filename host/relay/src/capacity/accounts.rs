@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 use outboxd_base::plugins::PluginLimits;
 use outboxd_core::concurrency::{CONCURRENCY_START, CallEnd, Headroom, Restraint};
 use outboxd_core::failure::Dependency;
+use outboxd_core::shared_limit::SharedLimit;
 
-use super::held_back::{HELD_FOR_MAX, Overflow};
-use super::message::{OutboxId, Queued, Slot};
+use super::held_back::{HELD_FOR_MAX, HeldBack, Overflow};
+use super::message::{Facts, OutboxId, Queued, Slot};
 use super::plugin::PluginAccount;
 use super::shared::{SharedAccount, SharedUsage};
 
@@ -27,13 +28,12 @@ pub struct Capacity<M> {
     /// The bytes that automatic concurrency may fill with instances. `None` if the concurrency is fixed.
     memory_budget: Option<u64>,
     /// How many plugins are loaded. Each that is idle has a slot set aside.
-    pub plugin_count: usize,
-    pub plugins: BTreeMap<Arc<str>, PluginAccount<M>>,
-    pub shared: BTreeMap<Arc<str>, SharedAccount>,
-    /// The outboxes that may be able to claim now. The caller wakes them.
-    pub to_wake: Vec<OutboxId>,
-    /// The messages that have to go back to the table. The caller releases them.
-    pub to_release: Vec<Released<M>>,
+    pub(super) plugin_count: usize,
+    pub(super) plugins: BTreeMap<Arc<str>, PluginAccount<M>>,
+    pub(super) shared: BTreeMap<Arc<str>, SharedAccount>,
+    pub(super) outbox_count: usize,
+    pub(super) to_wake: Vec<OutboxId>,
+    pub(super) to_release: Vec<Released<M>>,
 }
 
 pub struct Start<M> {
@@ -64,6 +64,7 @@ impl<M> Capacity<M> {
             calls_max,
             memory_budget,
             plugin_count: 0,
+            outbox_count: 0,
             plugins: BTreeMap::new(),
             shared: BTreeMap::new(),
             to_wake: Vec::new(),
@@ -71,8 +72,58 @@ impl<M> Capacity<M> {
         }
     }
 
-    /// Returns a plugin's account, with the limits of its current version.
-    pub fn plugin(&mut self, name: &Arc<str>, limits: &PluginLimits, now: Instant) -> &mut PluginAccount<M> {
+    /// Takes an outbox that may be able to claim now. The caller wakes it.
+    pub fn next_to_wake(&mut self) -> Option<OutboxId> {
+        self.to_wake.pop()
+    }
+
+    /// Takes the messages that have to go back to the table. The caller releases them.
+    pub fn take_released(&mut self) -> Vec<Released<M>> {
+        std::mem::take(&mut self.to_release)
+    }
+
+    pub fn set_plugin_count(&mut self, count: usize) {
+        self.plugin_count = count;
+    }
+
+    /// Follows the limits of a plugin's current version.
+    pub fn set_limits(&mut self, name: &Arc<str>, limits: &PluginLimits, now: Instant) {
+        self.plugin(name, limits, now);
+    }
+
+    /// Queues a claimed message.
+    pub fn push(&mut self, name: &Arc<str>, limits: &PluginLimits, message: M, facts: Facts, now: Instant) {
+        self.plugin(name, limits, now).push(Queued { message, facts, since: now });
+    }
+
+    /// Replaces the definitions of the shared limits.
+    pub fn define_shared(&mut self, limits: BTreeMap<String, SharedLimit>, now: Instant) {
+        self.shared.values_mut().for_each(|account| account.limit = None);
+        for (name, limit) in limits {
+            self.shared_account(&name.into()).limit = Some(limit);
+        }
+        self.wake_waiting(None, now);
+    }
+
+    pub fn shared_account(&mut self, name: &Arc<str>) -> &mut SharedAccount {
+        self.shared.entry(name.clone()).or_default()
+    }
+
+    pub fn held_back(&mut self, plugin: &str) -> Option<(&mut HeldBack<M>, usize)> {
+        let plugin = self.plugins.get_mut(plugin)?;
+        let slots = plugin.slots();
+        Some((&mut plugin.held_back, slots))
+    }
+
+    pub fn wanted(&self, plugin: &str, cause: Dependency, now: Instant) -> Option<usize> {
+        self.plugins.get(plugin)?.wanted(cause, now)
+    }
+
+    pub fn starts(&self, plugin: &str) -> u64 {
+        self.plugins.get(plugin).map_or(0, |plugin| plugin.starts)
+    }
+
+    pub(super) fn plugin(&mut self, name: &Arc<str>, limits: &PluginLimits, now: Instant) -> &mut PluginAccount<M> {
         if let Some(shared) = &limits.shared {
             self.shared.entry(shared.clone()).or_default();
         }
@@ -83,6 +134,15 @@ impl<M> Capacity<M> {
 
     fn running_calls(&self) -> usize {
         self.plugins.values().map(|plugin| plugin.calls_for(plugin.outboxes.total.running)).sum()
+    }
+
+    /// Returns how many of the relay's slots a plugin may add. Each other plugin that is idle keeps one.
+    pub(super) fn free_calls(&self, name: &str, at_most: usize) -> usize {
+        let used: usize = self.plugins.values().map(|plugin| plugin.calls_for(plugin.messages())).sum();
+        let free = self.calls_max.saturating_sub(used).min(at_most);
+        let busy_plugins = self.plugins.values().filter(|plugin| plugin.messages() > 0).count();
+        let own_slot = usize::from(self.plugins.get(name).is_none_or(|plugin| plugin.messages() == 0));
+        free.saturating_sub(self.plugin_count.saturating_sub(busy_plugins + own_slot)).max(own_slot.min(free))
     }
 
     pub fn shared_usage(&self, name: &str) -> SharedUsage {
@@ -255,6 +315,19 @@ impl<M> Capacity<M> {
         if !self.to_release.is_empty() {
             self.wake_waiting(None, now);
         }
+    }
+
+    /// Counts a new outbox.
+    pub fn join(&mut self) {
+        self.outbox_count += 1;
+    }
+
+    /// Forgets an outbox that has stopped.
+    pub fn leave(&mut self, outbox: OutboxId, now: Instant) {
+        self.outbox_count -= 1;
+        self.line_up(outbox, &[], false, now);
+        self.end_reservation(outbox, now);
+        self.plugins.values_mut().for_each(|plugin| plugin.outboxes.leave(outbox));
     }
 
     /// Gives up all waiting messages of an outbox that stops.

@@ -18,6 +18,7 @@ mod outboxes;
 mod plugin;
 mod prefetch;
 mod reserve;
+mod retries;
 mod shared;
 mod status;
 mod successors;
@@ -26,5 +27,5 @@ mod tests;
 
 pub use accounts::{Capacity, Finished, Released, Start};
 pub use held_back::Overflow;
-pub use message::{Facts, OutboxId, Queued, Slot};
+pub use message::{Facts, OutboxId, Slot};
 pub use reserve::{Demand, Grant, Plan, Reach};

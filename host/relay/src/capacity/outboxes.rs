@@ -72,9 +72,11 @@ impl<M> Outboxes<M> {
         change(&mut self.total);
     }
 
-    /// Forgets an outbox that has stopped and has no message left.
+    /// Forgets an outbox that has stopped, if it has no message left.
     pub fn leave(&mut self, outbox: OutboxId) {
-        self.accounts.remove(&outbox);
+        if self.of(outbox).claimed() == 0 {
+            self.accounts.remove(&outbox);
+        }
     }
 
     /// Queues a message in place of a reserved slot. If its outbox had none queued, the first `head_start` run before the

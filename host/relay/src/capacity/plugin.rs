@@ -1,7 +1,6 @@
 //! One plugin's account: its slots, the shares of retries and failing endpoints, and its rate limit.
 
-use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use outboxd_base::plugins::{Account, PluginLimits};
 use outboxd_core::concurrency::{AutomaticSlots, Restraint};
@@ -11,14 +10,12 @@ use outboxd_core::{Bucket, EndpointCalls, EndpointStanding};
 
 use super::batches::{BatchLoad, BatchSize};
 use super::held_back::HeldBack;
-use super::message::{Queued, Slot};
+use super::message::{OutboxId, Queued, Slot};
 use super::outboxes::Outboxes;
 use super::prefetch::{Prefetch, claim_min};
+use super::retries::{self, ClaimShare, OddSlot};
 
-/// Retries that never stop still get an odd slot in this part of each five minutes, or a busy key's would starve. Seconds.
-const RETRIES_FAVORED: Range<u64> = 290..300;
-
-pub struct PluginAccount<M> {
+pub(super) struct PluginAccount<M> {
     pub limits: PluginLimits,
     pub automatic: AutomaticSlots,
     pub outboxes: Outboxes<M>,
@@ -34,8 +31,7 @@ pub struct PluginAccount<M> {
     endpoint_calls: EndpointCalls,
     /// The rate limit's token bucket, and when it was last refilled.
     bucket: Option<(Bucket, Instant)>,
-    /// First attempts get as much time as the retries before them took.
-    first_attempts_favored: Range<Instant>,
+    odd_slot: OddSlot,
     /// When a call last ended while a fixed limit was reached.
     pub full: Option<(Instant, Restraint)>,
     /// When its due messages were last refused, and by whom.
@@ -56,7 +52,7 @@ impl<M> PluginAccount<M> {
             batched_messages: 0,
             endpoint_calls: EndpointCalls::default(),
             bucket: None,
-            first_attempts_favored: now..now,
+            odd_slot: OddSlot::new(now),
             full: None,
             refused: None,
         }
@@ -123,23 +119,32 @@ impl<M> PluginAccount<M> {
         self.messages() <= self.slots() + prefetch - claim_min(prefetch)
     }
 
-    /// Returns the token bucket as it is once `upcoming` more messages have started.
-    pub fn bucket(&self, upcoming: usize, now: Instant) -> Option<Bucket> {
+    /// Returns the token bucket as it is once the messages that are queued or being claimed have started.
+    pub fn bucket_after_claims(&self, now: Instant) -> Option<Bucket> {
+        self.bucket(self.messages() - self.outboxes.total.running, now)
+    }
+
+    fn bucket(&self, upcoming: usize, now: Instant) -> Option<Bucket> {
         let (mut bucket, filled) = self.bucket?;
         bucket.fill(now.saturating_duration_since(filled));
         (0..upcoming).for_each(|_| bucket.take());
         Some(bucket)
     }
 
-    /// Returns whether a retry may get a slot that can't be split, such as the only one of a plugin or a key.
-    pub fn favors_retries(&self, now: Instant) -> bool {
-        let lasted = now.saturating_duration_since(self.first_attempts_favored.start).as_secs();
-        now >= self.first_attempts_favored.end || RETRIES_FAVORED.contains(&(lasted % RETRIES_FAVORED.end))
+    /// Sets slots aside for an outbox's claim, and returns the retries' share of them.
+    pub fn reserve(&mut self, outbox: OutboxId, slots: usize, now: Instant) -> ClaimShare {
+        let retries = self.outboxes.total.running_retries + self.outboxes.total.queued_retries;
+        let mut share = self.odd_slot.divide(self.messages(), retries, slots, now);
+        share.is_optional &= self.limits.batch.is_none();
+        self.outboxes.change(outbox, |account| {
+            account.reserved += slots;
+            account.last_claim = 0;
+        });
+        share
     }
 
-    /// Returns whether another retry may start. They would otherwise take every slot, and might all hang.
     fn may_retry(&self) -> bool {
-        self.batch.is_some() || self.outboxes.total.running_retries < retry_slots(self.limit())
+        self.batch.is_some() || retries::may_start(self.outboxes.total.running_retries, self.limit())
     }
 
     pub fn push(&mut self, queued: Queued<M>) {
@@ -196,12 +201,8 @@ impl<M> PluginAccount<M> {
         if let Some(unused) = slot.turn {
             self.held_back.paces.end(unused, Reply::Other, now);
         }
-        let took = now - slot.started;
-        // Taking turns is fair enough for fast retries.
-        if slot.facts.is_retry && took >= Duration::from_millis(250) {
-            let favored = &self.first_attempts_favored;
-            self.first_attempts_favored =
-                if favored.contains(&now) { favored.start } else { now }..favored.end.max(now + took);
+        if slot.facts.is_retry {
+            self.odd_slot.retry_ended(now - slot.started, now);
         }
     }
 

@@ -14,6 +14,7 @@ use super::accounts::{Capacity, earlier};
 use super::message::OutboxId;
 use super::plugin::PluginAccount;
 use super::prefetch::{AHEAD_MAX, claim_min};
+use super::retries::ClaimShare;
 
 /// A plugin with at least this concurrency keeps its last slot for an outbox that has no call in flight.
 const SPARE_SLOT_FROM: usize = 4;
@@ -60,12 +61,7 @@ pub struct Grant {
     pub slots: usize,
     /// How many of the slots can start immediately.
     pub idle: usize,
-    /// Its messages that are running or queued, and the retries among them.
-    pub messages: usize,
-    pub retries: usize,
-    /// Whether retries may get a slot that can't be split.
-    pub favors_retries: bool,
-    pub has_batches: bool,
+    pub retries: ClaimShare,
 }
 
 impl Grant {
@@ -102,17 +98,16 @@ impl Room {
 
 impl<M> Capacity<M> {
     /// Divides the free slots, at most `calls_max`, among the plugins with due messages. They stay reserved until their
-    /// messages are queued, or until [`Capacity::end_reservation`]. An outbox without a name is the relay's only one.
+    /// messages are queued, or until [`Capacity::end_reservation`].
     pub fn reserve(
         &mut self,
         outbox: OutboxId,
         outbox_name: Option<&Arc<str>>,
         due: Vec<Demand>,
-        calls_max: usize,
+        mut calls_max: usize,
         reach: Reach,
         now: Instant,
     ) -> Plan {
-        let is_alone = outbox_name.is_none();
         for demand in &due {
             self.plugin(&demand.plugin, &demand.limits, now);
         }
@@ -125,69 +120,41 @@ impl<M> Capacity<M> {
         let mut due = Vec::from_iter(due.into_iter().enumerate());
         due.sort_by_key(|(age, demand)| turn(demand).map(|turn| (turn, Reverse(*age))));
 
-        let plugins = || self.plugins.values();
-        let used: usize = plugins().map(|plugin| plugin.calls_for(plugin.messages())).sum();
-        let prefetched = plugins()
-            .filter(|plugin| plugin.limits.batch.is_none())
-            .map(|plugin| plugin.messages().saturating_sub(plugin.slots()));
-        let mut free = Room {
-            idle: self.calls_max.saturating_sub(used).min(calls_max),
-            prefetch: AHEAD_MAX.saturating_sub(prefetched.sum()),
-        };
-        let mut idle_plugins =
-            self.plugin_count.saturating_sub(plugins().filter(|plugin| plugin.messages() > 0).count());
         let mut plan = Plan::default();
-        for (_, Demand { plugin: name, limits, topics }) in due {
-            let shared_usage = limits.shared.as_ref().map(|shared| self.shared_usage(shared)).unwrap_or_default();
+        for (_, Demand { plugin: name, topics, .. }) in due {
+            let (room, account) = self.room(outbox, &name, calls_max, reach, now);
             let Some(plugin) = self.plugins.get_mut(&name) else { continue };
-            let messages = plugin.messages();
-            let own_slot = usize::from(messages == 0);
-            idle_plugins = idle_plugins.saturating_sub(own_slot);
-            let available = free.idle.saturating_sub(idle_plugins).max(own_slot.min(free.idle));
-
-            let mut room = plugin_room(plugin, Room { idle: available, ..free }, reach, now);
-            let mut account = if available == 0 { Account::Relay } else { Account::Plugin };
-            let is_behind = plugin.outboxes.next_to_claim(Some(outbox)) != Some(outbox);
-            if let Some(bucket) = plugin.bucket(messages - plugin.outboxes.total.running, now) {
-                room = room.at_most(bucket.whole());
-                if bucket.whole() == 0 {
-                    account = Account::Rate;
-                    plan.allowed_at = earlier(plan.allowed_at, (!is_behind).then(|| now + bucket.until_next()));
-                }
-            }
-            if !is_alone {
-                room = outbox_room(plugin, outbox, room, is_behind, now);
-            }
+            let is_refused = room.all() == 0;
             if let Some((limit, shared)) =
-                limits.shared.and_then(|limit| Some(limit.clone()).zip(self.shared.get_mut(&limit)))
+                plugin.limits.shared.as_ref().and_then(|limit| Some((limit, self.shared.get_mut(limit)?)))
             {
-                let calls = shared.claimable(&name, shared_usage, plugin.prefetch.finished_per_claim(), now);
-                let problem = shared.problem(&limit);
-                plan.has_shared_limit |= problem.is_none();
-                if calls == 0 && room.all() > 0 {
-                    account = Account::Shared { name: limit, problem: problem.clone() };
-                    if let Some(problem) = problem {
-                        if plugin.refused.replace((now, account.clone())).is_none_or(|(_, before)| before != account) {
-                            plan.new_problems.push((name, problem));
-                        }
-                        // An outbox that got in line would keep `run --once` waiting.
-                        continue;
-                    }
-                    plan.waits_for_shared_limit = true;
-                } else {
-                    shared.satisfy(outbox, &name, room.all() > 0);
+                plan.has_shared_limit |= shared.problem(limit).is_none();
+                if !matches!(account, Account::Shared { .. }) {
+                    shared.satisfy(outbox, &name, !is_refused);
                 }
-                let per_call = plugin.batch_load().map(|load| load.per_call).or(limits.batch.map(|batch| batch.count));
-                room = room.at_most(calls.saturating_mul(per_call.unwrap_or(1)));
             }
-
+            match &account {
+                Account::Shared { problem: Some(problem), .. } => {
+                    if plugin.refused.replace((now, account.clone())).is_none_or(|(_, before)| before != account) {
+                        plan.new_problems.push((name, problem.clone()));
+                    }
+                    // An outbox that got in line would keep `run --once` waiting.
+                    continue;
+                }
+                Account::Shared { .. } => plan.waits_for_shared_limit = true,
+                Account::Rate if plugin.outboxes.next_to_claim(Some(outbox)) == Some(outbox) => {
+                    let allowed_at = plugin.bucket_after_claims(now).map(|bucket| now + bucket.until_next());
+                    plan.allowed_at = earlier(plan.allowed_at, allowed_at);
+                }
+                Account::Rate | Account::Relay | Account::Plugin => {}
+            }
             // A careful claim is capped for crash suspects, so a backlog keeps its place in line.
-            let takes_more = plugin.prefetch_max(now) > 0 || limits.batch.is_some();
-            if !is_alone && (room.all() == 0 || (reach == Reach::Careful && takes_more && has_backlog(plugin, outbox)))
-            {
+            let takes_more = plugin.prefetch_max(now) > 0 || plugin.limits.batch.is_some();
+            let wants_more = is_refused || (reach == Reach::Careful && takes_more && has_backlog(plugin, outbox));
+            if wants_more && self.outbox_count > 1 {
                 plan.wanted.push(name.clone());
             }
-            if room.all() == 0 {
+            if is_refused {
                 // Any plugin's successor would take a slot of the relay that these messages wait for.
                 let waits_for_relay = account == Account::Relay;
                 plugin.refused = Some((now, account));
@@ -196,28 +163,56 @@ impl<M> Capacity<M> {
                 }
                 continue;
             }
-            free.idle = free.idle.saturating_sub(plugin.calls_for(messages + room.idle) - plugin.calls_for(messages));
-            free.prefetch = free.prefetch.saturating_sub(room.prefetch);
+            let messages = plugin.messages();
+            calls_max = calls_max.saturating_sub(plugin.calls_for(messages + room.idle) - plugin.calls_for(messages));
             plan.prefetches |= room.prefetch > 0 || room.idle > plugin.slots();
-            plugin.outboxes.change(outbox, |account| {
-                account.reserved += room.all();
-                account.last_claim = 0;
-            });
-            let retries = plugin.outboxes.total.running_retries + plugin.outboxes.total.queued_retries;
-            let favors_retries = plugin.favors_retries(now);
-            plan.grants.push(Grant {
-                plugin: name,
-                topics,
-                slots: room.all(),
-                idle: room.idle,
-                messages,
-                retries,
-                favors_retries,
-                has_batches: limits.batch.is_some(),
-            });
+            let retries = plugin.reserve(outbox, room.all(), now);
+            plan.grants.push(Grant { plugin: name, topics, slots: room.all(), idle: room.idle, retries });
         }
         self.line_up(outbox, &plan.wanted, plan.grants.is_empty(), now);
         plan
+    }
+
+    /// Returns the least that any account lets an outbox claim for a plugin. If that is nothing, the account is the one that
+    /// refuses.
+    fn room(
+        &mut self,
+        outbox: OutboxId,
+        name: &Arc<str>,
+        calls_max: usize,
+        reach: Reach,
+        now: Instant,
+    ) -> (Room, Account) {
+        let unbatched = self.plugins.values().filter(|plugin| plugin.limits.batch.is_none());
+        let prefetched = unbatched.map(|plugin| plugin.messages().saturating_sub(plugin.slots())).sum();
+        let free = Room { idle: self.free_calls(name, calls_max), prefetch: AHEAD_MAX.saturating_sub(prefetched) };
+        let shared = self.plugins.get(name).and_then(|plugin| plugin.limits.shared.clone());
+        let shared = shared.map(|limit| (self.shared_usage(&limit), limit));
+        let Some(plugin) = self.plugins.get_mut(name) else { return (Room::default(), Account::Plugin) };
+
+        let mut room = plugin_room(plugin, free, reach, now);
+        let mut account = if free.idle == 0 { Account::Relay } else { Account::Plugin };
+        if let Some(bucket) = plugin.bucket_after_claims(now) {
+            room = room.at_most(bucket.whole());
+            if bucket.whole() == 0 {
+                account = Account::Rate;
+            }
+        }
+        if self.outbox_count > 1 {
+            room = outbox_room(plugin, outbox, room, now);
+        }
+        if let Some((usage, limit)) = shared
+            && let Some(shared) = self.shared.get(&limit)
+        {
+            let calls = shared.claimable(name, usage, plugin.prefetch.finished_per_claim(), now);
+            if calls == 0 && room.all() > 0 {
+                account = Account::Shared { problem: shared.problem(&limit), name: limit };
+            }
+            let per_call =
+                plugin.batch_load().map(|load| load.per_call).or(plugin.limits.batch.map(|batch| batch.count));
+            room = room.at_most(calls.saturating_mul(per_call.unwrap_or(1)));
+        }
+        (room, account)
     }
 
     /// Frees the reserved slots that no message has taken.
@@ -258,9 +253,10 @@ fn plugin_room<M>(plugin: &mut PluginAccount<M>, free: Room, reach: Reach, now: 
     if reach == Reach::Careful { room.at_most(slots) } else { room }
 }
 
-/// Returns one outbox's part of a plugin's room. `is_behind` says that it is another's turn.
-fn outbox_room<M>(plugin: &mut PluginAccount<M>, outbox: OutboxId, room: Room, is_behind: bool, now: Instant) -> Room {
-    let room = if is_behind { Room::default() } else { room };
+/// Returns one outbox's part of a plugin's room.
+fn outbox_room<M>(plugin: &mut PluginAccount<M>, outbox: OutboxId, room: Room, now: Instant) -> Room {
+    let has_turn = plugin.outboxes.next_to_claim(Some(outbox)) == Some(outbox);
+    let room = if has_turn { room } else { Room::default() };
     let prefetch_max = plugin.prefetch_max(now);
     if let Some(load) = plugin.batch_load() {
         room.at_most(load.per_call)

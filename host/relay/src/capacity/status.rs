@@ -8,6 +8,7 @@ use outboxd_core::concurrency::Restraint;
 
 use super::accounts::Capacity;
 use super::message::OutboxId;
+use super::outboxes::OutboxAccount;
 use super::plugin::PluginAccount;
 
 /// A limit counts as the bottleneck for this long after it was reached.
@@ -19,6 +20,16 @@ impl<M> Capacity<M> {
         let mut refusing =
             self.shared.iter().filter(|(_, shared)| shared.refused_outboxes().any(|refused| refused == outbox));
         refusing.find_map(|(name, shared)| shared.problem(name))
+    }
+
+    /// Returns an outbox's account of one plugin.
+    pub fn account(&self, outbox: OutboxId, plugin: &str) -> OutboxAccount {
+        self.plugins.get(plugin).map(|plugin| plugin.outboxes.of(outbox)).unwrap_or_default()
+    }
+
+    /// Returns an outbox's accounts of all plugins.
+    pub fn accounts(&self, outbox: OutboxId) -> impl Iterator<Item = OutboxAccount> {
+        self.plugins.values().map(move |plugin| plugin.outboxes.of(outbox))
     }
 
     pub fn statuses(&mut self, now: Instant) -> Vec<PluginStatus> {

@@ -35,15 +35,13 @@ impl<M> Capacity<M> {
     /// Returns whether `count` successors of a plugin's messages may be claimed. Their slots are not reserved, or a frozen database
     /// would keep them from other outboxes. At worst, the successors queue behind the messages of a claim.
     pub fn admits_successors(&mut self, outbox: OutboxId, name: &str, count: usize, now: Instant) -> bool {
-        let others = || self.plugins.iter().filter(|(other, _)| ***other != *name).map(|(_, plugin)| plugin);
-        let used: usize = others().map(|plugin| plugin.calls_for(plugin.messages())).sum();
-        let busy_plugins = 1 + others().filter(|plugin| plugin.messages() > 0).count();
-        let calls_max = self.calls_max.saturating_sub(used + self.plugin_count.saturating_sub(busy_plugins));
+        let free_calls = self.free_calls(name, usize::MAX);
         let Some(plugin) = self.plugins.get_mut(name) else { return false };
 
         // The outbox's own claim in flight has reserved all that was free, and is expected to find little.
         let messages = plugin.messages() - plugin.outboxes.of(outbox).reserved + count;
-        let has_room = messages <= plugin.slots() + plugin.prefetch_max(now) && plugin.calls_for(messages) <= calls_max;
+        let calls = plugin.calls_for(messages).saturating_sub(plugin.calls_for(plugin.messages()));
+        let has_room = messages <= plugin.slots() + plugin.prefetch_max(now) && calls <= free_calls;
         has_room && plugin.allows_successors(outbox, now)
     }
 }

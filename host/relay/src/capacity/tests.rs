@@ -5,6 +5,7 @@ use outboxd_core::concurrency::CallEnd;
 use outboxd_core::shared_limit::{Share, SharedLimit};
 use outboxd_core::{BatchLimits, EndpointStanding, Order, Rate};
 
+use super::message::Queued;
 use super::*;
 
 const MS: Duration = Duration::from_millis(1);
@@ -209,7 +210,7 @@ fn first_attempts_get_as_much_time_as_a_slow_retry_took() {
 
     let favors_retries = [13_000, 1000].map(|ms| {
         relay.now += ms * MS;
-        relay.plan("shop", Reach::Careful).grants[0].favors_retries
+        relay.plan("shop", Reach::Careful).grants[0].retries.gets_odd_slot
     });
 
     assert_eq!(favors_retries, [false, true]);

@@ -112,26 +112,19 @@ impl Attempts {
         let finished = attempted.end(&leased).map_or(Finished::NotCalled, Finished::Called);
         if !attempted.result.handled.follow_ups.is_empty() {
             let bytes = self.follow_ups.bytes(&attempted.result.handled.follow_ups, &leased.claim.message);
-            attempted.room = match self.follow_ups.try_take(&route.plugin, bytes) {
-                None if !self.may_block_worker() => {
-                    let attempts = self.clone();
-                    self.spawn(async move {
-                        attempted.room = Some(attempts.follow_ups.take(bytes).await);
-                        attempts.finish_when_buffered(leased, attempted, None);
-                    });
-                    return finished;
-                }
-                None => Some(self.follow_ups.take(bytes).await),
-                room => room,
-            };
+            attempted.room = self.follow_ups.try_take(&route.plugin, bytes);
+            if attempted.room.is_none() {
+                let attempts = self.clone();
+                self.spawn(async move {
+                    attempted.room = Some(attempts.follow_ups.take(bytes).await);
+                    attempts.finish_when_buffered(leased, attempted, None);
+                    attempts.slots.room.notify_one();
+                });
+                return finished;
+            }
         }
         self.finish_when_buffered(leased, attempted, Some(worker));
         finished
-    }
-
-    /// Returns false if other outboxes need the workers, since this one's database may be frozen.
-    pub fn may_block_worker(&self) -> bool {
-        self.outbox.is_none()
     }
 
     /// Releases a message until its turn at a pace, which is expected `within` this time.
@@ -332,11 +325,8 @@ impl Attempts {
 
     /// Returns the batch size at which a result is written without waiting for more.
     fn flush_at(&self, order: Order, worker: Option<&Worker<Leased>>) -> usize {
-        let account = worker.and_then(|worker| {
-            self.slots
-                .all
-                .with(|capacity, _| Some(capacity.plugins.get(&worker.slot.plugin)?.outboxes.of(self.slots.id)))
-        });
+        let account = worker
+            .map(|worker| self.slots.all.with(|capacity, _| capacity.account(self.slots.id, &worker.slot.plugin)));
         match order {
             // The plugin has no other result coming that this one could be batched with.
             Order::None if account.is_some_and(|account| account.claimed() <= 1) => FLUSH_IMMEDIATELY,

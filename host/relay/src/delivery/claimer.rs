@@ -6,7 +6,7 @@
 //! No index leads to first attempts, because every producer would pay for it. The bounded rate of waking keeps due
 //! retries few.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,8 +32,6 @@ pub struct Claimer {
     is_crowded: bool,
     /// Whether none of them was.
     is_healthy: bool,
-    /// The number of each plugin's claims.
-    rounds: BTreeMap<Arc<str>, usize>,
     no_search_until: Option<Instant>,
     /// The topics that an unfinished search has passed.
     searched: HashSet<Arc<str>>,
@@ -78,17 +76,14 @@ impl Claimer {
         Ok(taken.claimed)
     }
 
-    fn share(&mut self, grant: &Grant) -> RetryShare {
-        // One statement is enough if retries are unlikely, or a plugin soon gets through them. Should they hang, its account
-        // keeps a quarter of the slots from them.
-        let expects_none =
-            self.is_healthy && grant.retries == 0 && grant.messages + grant.slots >= 4 && !grant.has_batches;
-        if expects_none || (grant.slots > grant.idle && !self.is_crowded) {
-            return RetryShare { contended: grant.slots, spare: grant.slots };
+    /// One statement is enough if retries are unlikely, or a plugin soon gets through them.
+    fn share(&self, grant: &Grant) -> RetryShare {
+        let expects_none = self.is_healthy && grant.retries.is_optional;
+        let prefetches = grant.slots > grant.idle;
+        match expects_none || (prefetches && !self.is_crowded) {
+            true => RetryShare { contended: grant.slots, spare: grant.slots },
+            false => grant.retries.share,
         }
-        let round = self.rounds.entry(grant.plugin.clone()).or_default();
-        *round = round.wrapping_add(1);
-        RetryShare::of(grant.messages, grant.retries, grant.slots, if grant.favors_retries { *round } else { 0 })
     }
 
     /// Claims first attempts until the slots are full or all topics are searched. It starts with the topics that became

@@ -20,7 +20,7 @@ use super::attempt::{Attempts, Leased, STOPPED, host_fault};
 use super::batch::{Holds, PendingResult, Slot};
 use super::results::FLUSH_AT;
 use super::slots::{Work, Worker};
-use crate::capacity::{Facts, Finished, Overflow, Queued, Released};
+use crate::capacity::{Facts, Finished, Overflow, Released};
 
 impl Attempts {
     /// Starts an attempt for each claim. At most one crash suspect starts, and only after the other suspects have been
@@ -107,10 +107,8 @@ impl Attempts {
                     endpoint: CopyTopic::is_for_endpoints(&message.claim.message.topic)
                         .then(|| EndpointStanding::after(message.claim.key_failures)),
                 };
-                match &message.route {
-                    Some(route) => {
-                        capacity.plugin(&route.plugin, &route.limits, now).push(Queued { message, facts, since: now })
-                    }
+                match message.route.clone() {
+                    Some(route) => capacity.push(&route.plugin, &route.limits, message, facts, now),
                     None => unrouted.push(message),
                 }
             }
@@ -149,18 +147,10 @@ impl Attempts {
             }
         };
         if leased.route.as_ref().is_some_and(|claimed| claimed.limits.concurrency != route.limits.concurrency) {
-            self.slots.all.with(|capacity, now| _ = capacity.plugin(&route.plugin, &route.limits, now));
+            self.slots.all.with(|capacity, now| capacity.set_limits(&route.plugin, &route.limits, now));
         }
         if leased.buffer_slot.is_none() && route.limits.batch.is_none() {
-            // Calls that wait here would later start together, whatever their rate.
-            let has_rate = route.limits.rate.is_some() || route.limits.shared.is_some();
-            leased.buffer_slot = match self.may_block_worker() && !has_rate {
-                true => Some(self.results.buffer_slot().await),
-                false => self
-                    .results
-                    .try_buffer_slot()
-                    .filter(|_| self.may_block_worker() || !self.follow_ups.is_full_for(&route.plugin)),
-            };
+            leased.buffer_slot = self.results.try_buffer_slot().filter(|_| !self.follow_ups.is_full_for(&route.plugin));
             if leased.buffer_slot.is_none() {
                 self.enqueue_when_buffered(leased, route.plugin.clone());
                 return Finished::NotCalled;

@@ -43,13 +43,7 @@ impl Dispatcher {
 
     /// Replaces the definitions of the shared limits. A plugin that names another one starts nothing.
     pub fn set_limits(&self, limits: BTreeMap<String, SharedLimit>) {
-        self.shared.slots.update(|capacity, now| {
-            capacity.shared.values_mut().for_each(|account| account.limit = None);
-            for (name, limit) in limits {
-                capacity.shared.entry(name.into()).or_default().limit = Some(limit);
-            }
-            capacity.wake_waiting(None, now);
-        });
+        self.shared.slots.update(|capacity, now| capacity.define_shared(limits, now));
     }
 
     /// Keeps this relay's share of a limit while it has work for it. Cancel `end` once the calls have drained; the share is

@@ -11,7 +11,7 @@ use outboxd_core::{
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The total size of unwritten follow-ups, which also bounds one transaction. Workers block beyond it. Bytes.
+/// The total size of unwritten follow-ups, which also bounds one transaction. A plugin starts no calls beyond it. Bytes.
 const WAITING_BYTES_MAX: usize = 8 << 20;
 /// The overhead charged per follow-up, which bounds the number of small ones. Bytes.
 const ROW_BYTES: usize = 2 << 10;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use outboxd_base::outage::Outage;
-use outboxd_base::plugins::{Plugins, Route};
+use outboxd_base::plugins::Plugins;
 use outboxd_base::problems::Reports;
 use outboxd_core::failure::{Outages, Pick};
 use outboxd_core::{Admission, Order};
@@ -279,10 +279,7 @@ impl Relay {
         let mut demands: Vec<Demand> = Vec::new();
         for DueTopic { topic, .. } in due {
             let route = self.plugins.route(topic).filter(|route| !matches!(route.admission, Admission::Parked { .. }));
-            // Without workers that block, nothing else would stop its claims while its follow-ups wait.
-            let is_blocked =
-                |route: &Route| !attempts.may_block_worker() && attempts.follow_ups.is_full_for(&route.plugin);
-            let Some(route) = route.filter(|route| !is_blocked(route)) else { continue };
+            let Some(route) = route.filter(|route| !attempts.follow_ups.is_full_for(&route.plugin)) else { continue };
             let topic = (topic.as_str().into(), route.order);
             match demands.iter_mut().find(|demand| demand.plugin == route.plugin) {
                 Some(demand) => demand.topics.push(topic),
@@ -292,7 +289,7 @@ impl Relay {
         let has_shared_limit = demands.iter().any(|demand| demand.limits.shared.is_some());
         let plugin_count = self.plugins.count();
         let plan = self.shared.slots.with(|capacity, now| {
-            capacity.plugin_count = plugin_count;
+            capacity.set_plugin_count(plugin_count);
             capacity.reserve(attempts.slots.id, self.outbox.as_ref(), demands, calls_max, reach, now)
         });
         if has_shared_limit {
@@ -308,9 +305,10 @@ impl Relay {
         // Read in this order: a message takes its buffer slot before it stops running, so one of the two counts it.
         let has_messages = !attempts.running.is_empty() || attempts.waker.has_messages();
         let all_is_written = attempts.results.all_is_written();
-        let has_queued = self.shared.slots.with(|capacity, _| {
-            capacity.plugins.values().any(|plugin| plugin.outboxes.of(attempts.slots.id).queued > 0)
-        });
+        let has_queued = self
+            .shared
+            .slots
+            .with(|capacity, _| capacity.accounts(attempts.slots.id).any(|account| account.queued > 0));
         RelayState {
             now: Instant::now(),
             has_messages,
@@ -355,7 +353,7 @@ impl Relay {
             .grants
             .iter()
             .filter(|grant| grant.topics.iter().any(|(_, order)| matches!(order, Order::Limited { .. })));
-        let pick = Pick::Any { favors_retries: is_retries_turn && with_keys.all(|grant| grant.favors_retries) };
+        let pick = Pick::Any { favors_retries: is_retries_turn && with_keys.all(|grant| grant.retries.gets_odd_slot) };
         let terms = ClaimTerms { lease: self.settings.lease, lapses_max: claim_request.lapses_max, pick };
         let mut claim = pin!(claimer.claim(&*self.store, &claim_request.grants, terms));
         // Only the reservation times out. The claim runs to its end.
@@ -395,20 +393,17 @@ impl Relay {
         let (end, background) = (CancellationToken::new(), TaskTracker::new());
         let stopping = CancellationToken::new();
         let slots = self.shared.slots.clone();
-        let wanted =
-            move |plugin: &str, pace| slots.with(|capacity, now| capacity.plugins.get(plugin)?.wanted(pace, now));
+        let wanted = move |plugin: &str, pace| slots.with(|capacity, now| capacity.wanted(plugin, pace, now));
         // Each of those retries would fail and return to the line, so a single run would last as long as the outage.
         let slots = self.shared.slots.clone();
         let is_left = move |plugin: &str, pace| {
             until == Until::NothingIsDue
                 && slots.with(|capacity, now| {
-                    capacity.plugins.get(plugin).is_some_and(|plugin| plugin.held_back.refuses_all_retries(pace, now))
+                    capacity.held_back(plugin).is_some_and(|(held_back, _)| held_back.refuses_all_retries(pace, now))
                 })
         };
         let slots = self.shared.slots.clone();
-        let starts = move |plugin: &str| {
-            slots.with(|capacity, _| capacity.plugins.get(plugin).map_or(0, |plugin| plugin.starts))
-        };
+        let starts = move |plugin: &str| slots.with(|capacity, _| capacity.starts(plugin));
         let waker = Arc::new(Waker::new(
             self.store.clone(),
             self.plugins.clone(),
@@ -471,9 +466,10 @@ impl Relay {
         let _end = end.clone().drop_guard();
         attempts.stopping.cancel();
         attempts.release_waiting();
-        let in_flight: usize = self.shared.slots.with(|capacity, _| {
-            capacity.plugins.values().map(|plugin| plugin.outboxes.of(attempts.slots.id).running).sum()
-        });
+        let in_flight: usize = self
+            .shared
+            .slots
+            .with(|capacity, _| capacity.accounts(attempts.slots.id).map(|account| account.running).sum());
         let calls = attempts.running.clone();
         calls.close();
         if let Some(grace_starts) = grace_starts {

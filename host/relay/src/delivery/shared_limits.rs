@@ -49,7 +49,7 @@ impl Renewer {
             let started = Instant::now();
             let wanted = slots.with(|capacity, now| {
                 let usage = capacity.shared_usage(&self.name);
-                capacity.shared.entry(self.name.clone()).or_default().wanted(usage, now)
+                capacity.shared_account(&self.name).wanted(usage, now)
             });
             if wanted.slots == 0 && !self.has_share {
                 end.run_until_cancelled(demand).await;
@@ -61,7 +61,7 @@ impl Renewer {
                 Err(error) => {
                     next = next.max(Instant::now() + outage.note(&error).min(Duration::from_secs(1)));
                     let error = redact::text(&error.to_string()).into();
-                    slots.with(|capacity, _| capacity.shared.entry(self.name.clone()).or_default().error = Some(error));
+                    slots.with(|capacity, _| capacity.shared_account(&self.name).error = Some(error));
                 }
             }
             slots.update(|capacity, now| capacity.wake_waiting(None, now));
@@ -87,7 +87,7 @@ impl Renewer {
             let share = self.slots.with(|capacity, _| {
                 wanted.running = capacity.shared_usage(&self.name).running;
                 wanted.slots = wanted.slots.max(wanted.running);
-                let account = capacity.shared.entry(self.name.clone()).or_default();
+                let account = capacity.shared_account(&self.name);
                 let share = ledger.renew(account.limit?, self.id, &wanted, self.lease, row.now_us);
                 account.shrink_to(share.slots);
                 Some(share)
@@ -103,9 +103,7 @@ impl Renewer {
                 // The write and the claim come first, which takes every relay about as long.
                 let lead = 2 * round_trip;
                 let read = asked + round_trip + lead..read + lead;
-                self.slots.with(|capacity, _| {
-                    capacity.shared.entry(self.name.clone()).or_default().renewed(share, read, expires)
-                });
+                self.slots.with(|capacity, _| capacity.shared_account(&self.name).renewed(share, read, expires));
                 break;
             }
             sleep(round_trip.mul_f64(2.0 * (self.draw_jitter)().share())).await;

@@ -69,6 +69,7 @@ impl<M: Work> Slots<M> {
 
     pub fn join(self: &Arc<Self>) -> OutboxSlots<M> {
         let mut state = self.state.lock();
+        state.capacity.join();
         state.last_outbox += 1;
         let id = state.last_outbox;
         OutboxSlots { all: self.clone(), id, room: state.outboxes.entry(id).or_default().clone() }
@@ -106,7 +107,7 @@ impl<M: Work> Slots<M> {
         }
         let timer = state.capacity.next_event(now).filter(|at| state.timer.is_none_or(|timer| *at < timer));
         state.timer = timer.or(state.timer);
-        let released = std::mem::take(&mut state.capacity.to_release);
+        let released = state.capacity.take_released();
         state.wake_outboxes();
         // Dropping a message can drop its outbox, which takes the lock.
         drop(state);
@@ -132,7 +133,7 @@ impl<M: Work> Slots<M> {
 
 impl<M> State<M> {
     fn wake_outboxes(&mut self) {
-        while let Some(outbox) = self.capacity.to_wake.pop() {
+        while let Some(outbox) = self.capacity.next_to_wake() {
             self.outboxes.get(&outbox).inspect(|room| room.notify_one());
         }
     }
@@ -142,11 +143,7 @@ impl<M: Work> Drop for OutboxSlots<M> {
     fn drop(&mut self) {
         let mut state = self.all.state.lock();
         state.outboxes.remove(&self.id);
-        state.capacity.line_up(self.id, &[], false, now());
-        state.capacity.end_reservation(self.id, now());
-        for plugin in state.capacity.plugins.values_mut().filter(|plugin| plugin.outboxes.of(self.id).claimed() == 0) {
-            plugin.outboxes.leave(self.id);
-        }
+        state.capacity.leave(self.id, now());
         state.wake_outboxes();
     }
 }
@@ -177,26 +174,26 @@ impl<M: Work> Drop for Worker<M> {
 impl<M: Work> Pacer for Slots<M> {
     fn take_turn(&self, plugin: &str, request: TurnRequest) -> Turn {
         self.with(|capacity, now| {
-            let plugin = capacity.plugins.get_mut(plugin).expect("a running plugin has an account");
-            plugin.held_back.take_turn(request, plugin.slots(), now)
+            let (held_back, slots) = capacity.held_back(plugin).expect("a running plugin has an account");
+            held_back.take_turn(request, slots, now)
         })
     }
 
     fn end(&self, plugin: &str, ticket: Ticket, reply: Reply) {
         self.with(|capacity, now| {
-            capacity.plugins.get_mut(plugin).map(|plugin| plugin.held_back.paces.end(ticket, reply, now))
+            capacity.held_back(plugin).map(|(held_back, _)| held_back.paces.end(ticket, reply, now))
         });
     }
 
     fn slow_down(&self, plugin: &str, ticket: Ticket) {
         self.with(|capacity, now| {
-            capacity.plugins.get_mut(plugin).map(|plugin| plugin.held_back.paces.slow_down(ticket, now))
+            capacity.held_back(plugin).map(|(held_back, _)| held_back.paces.slow_down(ticket, now))
         });
     }
 
     fn accepts_others(&self, plugin: &str, ticket: Ticket, to: Destination) -> bool {
         self.with(|capacity, now| {
-            capacity.plugins.get(plugin).is_some_and(|plugin| plugin.held_back.paces.accepts_others(ticket, to, now))
+            capacity.held_back(plugin).is_some_and(|(held_back, _)| held_back.paces.accepts_others(ticket, to, now))
         })
     }
 }

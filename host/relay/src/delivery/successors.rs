@@ -54,7 +54,7 @@ impl Attempts {
             && !matches!(route.admission, Admission::Parked { .. })
             && !self.results.locked.stops(&lane.topic)
             && self.slots.all.with(|capacity, now| {
-                capacity.plugin(&route.plugin, &route.limits, now);
+                capacity.set_limits(&route.plugin, &route.limits, now);
                 capacity.admits_successors(self.slots.id, &route.plugin, lane.slots as usize, now)
             })
     }

@@ -174,7 +174,7 @@ groups:
       - alert: OutboxdProblem
         # Every problem on a relay's list, except a pause and those that have an alert above.
         expr: >-
-          outboxd_problems{kind!~"paused|database|stopped|discovery|notifications|snapshot|schedules|parked|unrouted|late|blocked-keys|dead-letters|failing"} > 0
+          outboxd_problems{kind!~"paused|database|stopped|notifications|snapshot|schedules|parked|unrouted|late|blocked-keys|dead-letters|failing"} > 0
         for: 10m
         labels: { severity: ticket }
         annotations:

@@ -36,7 +36,7 @@ pub async fn discard(store: &dyn OutboxAdmin, topic: &str, since: Instant) -> Re
 /// Looks at the whole minutes `within` this time. Without the rollups, as on schema 4, no attempt is known.
 async fn had_attempts(store: &dyn OutboxAdmin, topic: &str, within: Duration) -> Result<bool, StoreError> {
     let rollups = match store.tallies(Period::Hour).await {
-        Err(StoreError::Broken(_)) => return Ok(false),
+        Err(error) if error.is_missing_object() => return Ok(false),
         rollups => rollups?,
     };
     let curves = Activity::new(&rollups, Period::Hour, &[topic.into()], true).total;

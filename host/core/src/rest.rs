@@ -22,7 +22,7 @@ pub enum Target {
     Answered,
     /// The connection or TLS handshake failed, the request timed out, or the target returned 5xx.
     Failed,
-    /// The target returned 429 or 503 with this `Retry-After`.
+    /// The target throttled the request, and asked for this delay.
     AsksForRest(Duration),
 }
 

@@ -71,6 +71,13 @@ fn retries_that_hang_leave_slots_for_first_attempts() {
 }
 
 #[test]
+fn retries_that_hang_leave_one_of_two_or_three_slots() {
+    for concurrency in [2, 3] {
+        run(Plan { trouble: Trouble::Burst(Kind::HangsWhenRetried), concurrency, quiet: MINUTE, ..Plan::default() });
+    }
+}
+
+#[test]
 fn an_outage_costs_few_requests_and_heals_by_itself() {
     for (relays, restart) in [(1, Restart::Never), (3, Restart::Never), (1, Restart::Rolling)] {
         let plan =

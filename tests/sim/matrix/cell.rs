@@ -7,7 +7,7 @@ use outboxd_core::{OnDead, Order};
 
 /// A target's name is its kind and its flags. "ra" sends `Retry-After`. "head" puts as many refused messages first. "hidden"
 /// tenants have no path or key of their own. With "unique", every message has its own key. A "late" refusal takes as long
-/// as a call. A "wide" tenant has a third of the messages instead of a fifth.
+/// as a call. A "wide" tenant has a third of the messages instead of a fifth. With "hosts", each tenant has a server of its own.
 const TARGETS: &str = "unlimited queues four second-ra second minute-ra minute lockout-ra lockout blip-ra third tenant-503 \
     tenant-ra tenant-head-503 tenant-head-ra outage slower bucket second-ra-unique half-429 most tenant-hidden-ra \
     tenant-hidden-head-ra chokes laggards second-ra-twice single tenant-hangs tenant-hidden-wide-429";
@@ -88,6 +88,10 @@ impl Cell {
 
     pub fn timeout(&self) -> Duration {
         Duration::from_secs_f64((4.0 * self.call).max(13.0))
+    }
+
+    pub fn is_automatic(&self) -> bool {
+        self.slots.is_none() && self.shape != Shape::Batches
     }
 
     /// The slots of each relay, or those that it starts with.

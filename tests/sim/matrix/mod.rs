@@ -5,6 +5,7 @@
 //! empty value every cell.
 
 mod cell;
+mod load;
 mod pacing;
 mod plain;
 mod plugin;
@@ -25,6 +26,9 @@ use crate::assembly::{Routed, dispatcher, new_project, simulate};
 use crate::faults::Dice;
 
 const SAMPLE: usize = 12;
+
+/// A target that lets each message time out more often than this has stayed overloaded.
+const TIMEOUTS_MAX: f64 = 1.0;
 
 /// The cells that are later than a plain queue, one per line, each with its figures.
 const KNOWN_LOSSES: &str = include_str!("losses.txt");
@@ -47,6 +51,11 @@ fn start(route: Route, store: &Arc<MemoryStore>, dice: &Dice) -> CancellationTok
 }
 
 async fn run(cell: Cell) -> Figures {
+    deliver(cell).figures().await
+}
+
+/// Starts the producer and the relays of a cell.
+fn deliver(cell: Cell) -> Arc<Target> {
     let target = Arc::new(Target::new(cell));
     let store = store();
     let dice = Dice::new(cell.seed);
@@ -54,7 +63,7 @@ async fn run(cell: Cell) -> Figures {
     for _ in 0..cell.relays {
         start(plugin::route("shop", &target), &store, &dice);
     }
-    target.figures().await
+    target
 }
 
 fn is_later(one: Figures, other: Figures) -> bool {
@@ -86,11 +95,20 @@ fn messages_are_no_later_than_in_a_plain_queue() {
             "even"
         };
         let line = format!(
-            "{cell}: {verdict}, mean {:.0}/{:.0} s, p99 {:.0}/{:.0} s, refusals {:.1}/{:.1}, holds {:.1}",
-            plain.mean, ours.mean, plain.p99, ours.p99, plain.refusals, ours.refusals, ours.holds
+            "{cell}: {verdict}, mean {:.0}/{:.0} s, p99 {:.0}/{:.0} s, refusals {:.1}/{:.1}, holds {:.1}, timeouts {:.1}/{:.1}",
+            plain.mean,
+            ours.mean,
+            plain.p99,
+            ours.p99,
+            plain.refusals,
+            ours.refusals,
+            ours.holds,
+            plain.timeouts,
+            ours.timeouts
         );
         println!("{line}");
-        if is_lost && !KNOWN_LOSSES.contains(&format!("\n{cell}:")) {
+        let is_overloaded = cell.is_automatic() && ours.timeouts > TIMEOUTS_MAX;
+        if is_overloaded || (is_lost && !KNOWN_LOSSES.contains(&format!("\n{cell}:"))) {
             new_losses.push(line);
         }
     }

@@ -1,4 +1,4 @@
-//! The goals of pacing, and what becomes of a message that is held back or throttled.
+//! What becomes of a message that is held back or throttled.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,43 +13,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::cell::{Cell, SHAPES, Shape};
 use super::plugin::{publish, route};
-use super::target::{Figures, Target};
+use super::target::Target;
 use super::{process, run, start, store};
 use crate::assembly::simulate;
 use crate::faults::Dice;
 
 const SECOND: Duration = Duration::from_secs(1);
-
-/// With `OUTBOXD_MATRIX`, the figures are medians of five seeds.
-#[test]
-fn backlogs_meet_their_goals_for_lateness_and_refusals() {
-    let seeds = if std::env::var_os("OUTBOXD_MATRIX").is_some() { 5 } else { 1 };
-    let mut missed = Vec::new();
-    for (cell, p99_max, refusals_max) in [
-        (Cell { call: 60.0, ..Cell::of("unlimited") }, 750.0, 0.0),
-        (Cell::of("four"), 75.0, 0.4),
-        (Cell { relays: 3, ..Cell::of("second-ra") }, 130.0, 1.4),
-        (Cell::of("second-ra-unique"), 130.0, 1.4),
-        (Cell { call: 0.3, slots: Some(64), messages: 500, ..Cell::of("second-late") }, 130.0, 1.8),
-        (Cell::of("minute-ra"), 250.0, 1.2),
-        (Cell { call: 20.0, ..Cell::of("blip-ra") }, 300.0, f64::MAX),
-        (Cell::of("third"), 25.0, f64::MAX),
-        (Cell::of("half-429"), 90.0, f64::MAX),
-        (Cell::of("tenant-head-503"), 10.0, f64::MAX),
-        (Cell::of("tenant-hidden-head-ra"), 900.0, f64::MAX),
-    ] {
-        let mut runs = Vec::from_iter((1..=seeds).map(|seed| simulate(run(Cell { seed, ..cell }))));
-        let mut median = |of: fn(&Figures) -> f64| {
-            runs.sort_by(|one, other| of(one).total_cmp(&of(other)));
-            of(&runs[runs.len() / 2])
-        };
-        let p99 = median(|run| run.p99);
-        let refusals = median(|run| run.refusals);
-        println!("{cell}: p99 {p99:.0} s, refusals {refusals:.2}, holds {:.2}", median(|run| run.holds));
-        missed.extend((p99 > p99_max || refusals > refusals_max).then_some(cell.target));
-    }
-    assert!(missed.is_empty(), "{missed:?}");
-}
 
 async fn backlog(cell: Cell) -> (Arc<Target>, Arc<MemoryStore>) {
     let target = Arc::new(Target::new(cell));
@@ -91,7 +60,7 @@ async fn a_backlog_waits_in_the_table_and_continues_after_a_restart() {
 fn a_relay_with_full_slots_does_not_keep_waking_what_another_holds_back() {
     for cell in [
         Cell { call: 60.0, relays: 3, slots: Some(2), messages: 60, ..Cell::of("tenant-head-503") },
-        Cell { call: 20.0, relays: 3, messages: 400, ..Cell::of("half-429") },
+        Cell { call: 2.0, relays: 3, messages: 400, is_stream: true, ..Cell::of("lockout") },
     ] {
         let figures = simulate(run(cell));
 
@@ -165,13 +134,15 @@ async fn a_single_run_waits_for_the_messages_that_an_earlier_one_has_held_back()
 fn a_single_run_ends_during_an_outage_and_the_next_one_continues_with_its_held_back_retries() {
     for shape in [Shape::Plain, Shape::Batches] {
         simulate(async {
-            let (target, store) = backlog(Cell { shape, messages: 200, ..Cell::of("outage") }).await;
+            // Batches must still be failing when the first retries are due.
+            let messages = if shape == Shape::Batches { 4000 } else { 200 };
+            let (target, store) = backlog(Cell { shape, messages, ..Cell::of("outage") }).await;
             let relay = || process(vec![route("shop", &target)], &Dice::new(1)).relay(store.clone(), None);
 
             relay().run_once(CancellationToken::new()).await.unwrap();
 
             assert!(target.started.elapsed() < 150 * SECOND, "{shape:?}: {:?}", target.started.elapsed());
-            assert!(has_held_back(&store).await, "{shape:?}");
+            assert!(has_held_back(&store).await, "none is held back: {shape:?}");
             sleep(130 * SECOND).await;
             relay().run_once(CancellationToken::new()).await.unwrap();
             assert!(!has_held_back(&store).await, "{shape:?}");

@@ -35,13 +35,19 @@ pub fn route(name: &str, target: &Arc<Target>) -> Route {
     let batch =
         (cell.shape == Shape::Batches).then_some(BatchLimits { count: BATCH, bytes: 1 << 20, wait: BATCH_WAIT });
     let scaling = Scaling { deadline: cell.timeout() + Duration::from_secs(2), instance_bytes: 1 << 20 };
-    let scaling = (cell.slots.is_none() && batch.is_none()).then_some(scaling);
+    let scaling = cell.is_automatic().then_some(scaling);
     let batch_calls = Semaphore::new(cell.first_slots());
     Route {
         plugin: name.into(),
         handler: Arc::new(Plugin { target: target.clone(), collected: Default::default(), batch_calls }),
         policy: Arc::new(RetryPolicy::default()),
-        limits: PluginLimits { concurrency: cell.first_slots(), scaling, batch, ..PluginLimits::default() },
+        limits: PluginLimits {
+            concurrency: cell.first_slots(),
+            scaling,
+            batch,
+            has_several_servers: cell.shape == Shape::Endpoints || cell.has("hosts"),
+            ..PluginLimits::default()
+        },
         order: cell.order(),
         spacing: Duration::ZERO,
         admission: Admission::Open,
@@ -113,10 +119,14 @@ impl Plugin {
     async fn call(&self, numbers: &[usize], key: Option<&str>, pacing: &CallPacing) -> CallResult {
         let cell = &self.target.cell;
         let has_own_path = cell.has("tenant") && !cell.has("hidden") && cell.shape != Shape::Batches;
-        let path = if has_own_path { self.target.messages[numbers[0]].tenant.to_string() } else { String::new() };
+        let tenant = self.target.messages[numbers[0]].tenant;
+        let path = if has_own_path { tenant.to_string() } else { String::new() };
         let (server, to) = match key.filter(|_| cell.shape == Shape::Endpoints).map(Dependency::endpoint) {
             Some(endpoint) => (endpoint, Destination::endpoint(endpoint)),
-            None => (Dependency::origin(&"api"), Destination::new(Dependency::origin(&"api"), None, &path, key)),
+            None => {
+                let origin = Dependency::origin(&if cell.has("hosts") { tenant } else { 0 });
+                (origin, Destination::new(origin, None, &path, key))
+            }
         };
         let patience = cell.timeout() / 2;
         let send = async {

@@ -51,7 +51,7 @@ fn concurrency(PluginConcurrency { limit, is_automatic, restraint, .. }: &Plugin
         Restraint::Demand if !is_automatic => return None,
         Restraint::Demand => "it grows when more are needed",
         Restraint::Latency => "more would only make calls slower",
-        Restraint::Refusals => "its target responds 429 or 503 to more",
+        Restraint::Refusals => "its target refuses more",
         Restraint::Failures => "calls fail, time out or lose their leases",
         Restraint::Memory => "more instances would not fit into half of the memory",
         Restraint::Maximum => "that is the most that this relay chooses",

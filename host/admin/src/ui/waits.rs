@@ -59,8 +59,8 @@ fn of_delay(message: &MessageDetail) -> Markup {
     html! {
         @if is_redriven_before(message, now) || is_replayed_before(message, now) {
             "Its place in a redrive or replay. It is due " (due) "."
-        } @else if summary.last_error.as_deref() == Some(outboxd_core::failure::HELD_BACK) {
-            "Its turn at a destination that is refusing requests. That uses no attempt. It is due " (due) " at the latest."
+        } @else if summary.last_error.as_ref().is_some_and(|error| error.starts_with(outboxd_core::failure::HELD_BACK)) {
+            "Its turn at a destination that is slow, or is refusing requests. That uses no attempt. It is due " (due) " at the latest."
         } @else if let Some(reason) = &summary.reason {
             "Its retry after a failure with reason " code { (text(reason, 100)) } ". It is due " (due) " at the latest."
         } @else {

@@ -88,8 +88,7 @@ impl Plugins for ForeignHandlers {
         let Route { plugin, handler, policy, concurrency, batch, order, spacing, rate, admission } =
             self.0.route(topic)?;
         let scaling = self.0.scaling(&plugin).filter(|_| concurrency == CONCURRENCY_START && batch.is_none());
-        let limits =
-            PluginLimits { concurrency, scaling, batch, rate, shared: None, pacing: Some(false), deadline: None };
+        let limits = PluginLimits { concurrency, scaling, batch, rate, pacing: Some(false), ..PluginLimits::default() };
         Some(plugins::Route {
             plugin,
             handler: Arc::new(ForeignHandler(handler)),

@@ -201,6 +201,8 @@ pub struct PluginLimits {
     pub shared: Option<Arc<str>>,
     /// Whether it is paced, if its manifest says.
     pub pacing: Option<bool>,
+    /// Whether its calls may go to different servers, of which a slow one must not take the slots of the others.
+    pub has_several_servers: bool,
     /// The longest time that a call can take, if that is known.
     pub deadline: Option<Duration>,
 }

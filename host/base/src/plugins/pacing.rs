@@ -1,34 +1,46 @@
 //! Paces the requests of one call. Whoever sends them takes a turn first, and reports each reply.
 //!
-//! A destination is known only once the call asks for it. If its first request has to wait, the call is *held back*: the host
-//! ends it, and makes it again on its turn. A later request waits in its slot, since the earlier ones would be repeated.
+//! A destination is known only once the call asks for it. If its first request has to wait for long, the call is *held back*: the
+//! host ends it, and its message waits in the table. A later request waits in its slot, since the earlier ones would be repeated.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use outboxd_core::failure::Dependency;
-use outboxd_core::pacing::{Destination, Reply, Ticket};
+use outboxd_core::pacing::{Destination, Line, Paces, Reply, Ticket};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-/// The relay's side, which keeps the paces of each plugin.
+/// How long a first request waits for a slowed destination. It keeps a slot from other destinations meanwhile.
+pub const BRIEF_WAIT: Duration = Duration::from_millis(100);
+/// How long it waits for a call to end there, or if its caller is patient.
+const LONG_WAIT: Duration = Duration::from_secs(2);
+/// How often a request asks whether its destination has room again.
+const ASK_EVERY: Duration = Duration::from_millis(5);
+
+/// The relay's side, which keeps the paces and limits of each plugin.
 pub trait Pacer: Send + Sync {
-    fn take_turn(&self, plugin: &str, request: TurnRequest) -> Turn;
+    fn take_turn(self: Arc<Self>, caller: &Caller, request: TurnRequest) -> Turn;
 
-    fn end(&self, plugin: &str, ticket: Ticket, reply: Reply);
+    /// Reads or changes a plugin's paces.
+    fn with_paces(&self, plugin: &str, change: &mut dyn FnMut(&mut Paces, Instant));
+}
 
-    /// Slows the pace of a request that has ended.
-    fn slow_down(&self, plugin: &str, ticket: Ticket);
-
-    fn accepts_others(&self, plugin: &str, ticket: Ticket, to: Destination) -> bool;
+/// Identifies a call to its relay.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    pub plugin: Arc<str>,
+    pub outbox: u64,
+    pub number: u64,
+    pub is_retry: bool,
+    /// It is a batch, or its message has waited in the table before.
+    pub is_patient: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct TurnRequest {
     pub to: Destination,
-    pub is_retry: bool,
-    /// How long it can wait in its slot.
+    /// How long it can still wait in its slot.
     pub patience: Duration,
     /// Whether its call can be held back. If not, it is sent when its patience ends.
     pub can_hold: bool,
@@ -36,10 +48,13 @@ pub struct TurnRequest {
 
 #[derive(Clone, Copy, Debug)]
 pub enum Turn {
-    /// `is_behind` says that other requests wait too.
-    After { wait: Duration, ticket: Ticket, is_behind: bool },
-    /// The call is held back for this pace.
-    Hold(Dependency),
+    After {
+        wait: Duration,
+        ticket: Ticket,
+    },
+    /// The destination has its most calls in flight, and one should end soon.
+    AskAgain,
+    Hold(Line),
 }
 
 /// How pacing affected a call.
@@ -47,12 +62,14 @@ pub enum Turn {
 pub enum Paced {
     #[default]
     No,
-    /// It sent nothing, and has to wait for this pace. Its outcome means nothing.
-    HeldBack(Dependency),
+    /// It sent nothing, and has to wait in this line. Its outcome means nothing.
+    HeldBack(Line),
     /// Its last request was refused.
     Refused,
     /// All of its writes were throttled, by a destination that accepts others.
     Throttled,
+    /// Its only request had one part for each message of its batch. Some were stored, and the others throttled.
+    PartlyThrottled,
 }
 
 impl Paced {
@@ -63,22 +80,17 @@ impl Paced {
 
 pub struct CallPacing {
     pacer: Arc<dyn Pacer>,
-    plugin: Arc<str>,
-    is_retry: bool,
-    /// A batch is expensive to collect again, so its first request waits too.
-    is_batch: bool,
+    caller: Caller,
     state: Mutex<State>,
     held_back: Notify,
 }
 
 #[derive(Default)]
 struct State {
-    /// The turn for which a call that was held back is made again.
-    granted: Option<Ticket>,
     requests: Vec<Request>,
     last_replied: Option<usize>,
     must_finish: bool,
-    held_by: Option<Dependency>,
+    held_by: Option<Line>,
 }
 
 struct Request {
@@ -95,59 +107,55 @@ struct Request {
 pub struct RequestId(usize);
 
 impl CallPacing {
-    pub fn new(pacer: Arc<dyn Pacer>, plugin: Arc<str>, is_retry: bool, granted: Option<Ticket>) -> CallPacing {
-        let state = Mutex::new(State { granted, ..State::default() });
-        CallPacing { pacer, plugin, is_retry, is_batch: false, state, held_back: Notify::new() }
+    pub fn new(pacer: Arc<dyn Pacer>, caller: Caller) -> CallPacing {
+        CallPacing { pacer, caller, state: Mutex::default(), held_back: Notify::new() }
     }
 
     /// Returns the pacing of a batch call that this message leads.
     pub fn for_batch(&self) -> CallPacing {
-        let mut batch = CallPacing::new(self.pacer.clone(), self.plugin.clone(), self.is_retry, None);
-        batch.is_batch = true;
-        batch
+        CallPacing::new(self.pacer.clone(), Caller { is_patient: true, ..self.caller.clone() })
     }
 
     /// Waits for a request's turn, for at most `patience`. If the call is held back this never returns, so that the handler
     /// sees no error that it could catch.
     pub async fn begin(&self, to: Destination, is_write: bool, patience: Duration) -> RequestId {
-        let Some((id, wait)) = self.take_turn(to, is_write, patience) else {
-            self.held_back.notify_one();
-            return std::future::pending().await;
-        };
-        if !wait.is_zero() {
-            Box::pin(sleep(wait)).await;
+        let mut waited = Duration::ZERO;
+        loop {
+            match self.take_turn(to, is_write, patience, waited) {
+                (Turn::After { wait, .. }, id) => {
+                    if !wait.is_zero() {
+                        Box::pin(sleep(wait)).await;
+                    }
+                    return id;
+                }
+                (Turn::AskAgain, _) => Box::pin(sleep(ASK_EVERY)).await,
+                (Turn::Hold(_), _) => return std::future::pending().await,
+            }
+            waited += ASK_EVERY;
         }
-        id
     }
 
-    fn take_turn(&self, to: Destination, is_write: bool, patience: Duration) -> Option<(RequestId, Duration)> {
+    /// Keeps the state locked, so that a call is never held back while a concurrent request of it gets a turn.
+    fn take_turn(&self, to: Destination, is_write: bool, patience: Duration, waited: Duration) -> (Turn, RequestId) {
         let mut state = self.state.lock();
         self.report(&mut state);
+        let id = RequestId(state.requests.len());
         let can_hold = state.requests.is_empty() && !state.must_finish;
-        let patience = match can_hold {
-            // It must leave the batch most of its deadline.
-            true if self.is_batch => (patience / 4).min(Duration::from_secs(2)),
-            true => Duration::ZERO,
-            false => patience,
-        };
-        let turn = match state.granted.take() {
-            _ if state.held_by.is_some() => return None,
-            Some(ticket) => Turn::After { wait: Duration::ZERO, ticket, is_behind: false },
-            None => self.pacer.take_turn(&self.plugin, TurnRequest { to, is_retry: self.is_retry, patience, can_hold }),
-        };
+        // It must leave the call most of its deadline.
+        let patience = if can_hold { LONG_WAIT.min(patience / 4) } else { patience }.saturating_sub(waited);
+        let ask = || self.pacer.clone().take_turn(&self.caller, TurnRequest { to, patience, can_hold });
+        let turn = state.held_by.map_or_else(ask, Turn::Hold);
         match turn {
-            Turn::After { wait, ticket, is_behind } => {
-                if is_behind {
-                    self.slow_first_destination(&state, ticket);
-                }
+            Turn::After { ticket, .. } => {
                 state.requests.push(Request { to, ticket, is_write, reply: None, is_reported: false });
-                Some((RequestId(state.requests.len() - 1), wait))
             }
-            Turn::Hold(pace) => {
-                state.held_by = Some(pace);
-                None
+            Turn::AskAgain => {}
+            Turn::Hold(line) => {
+                state.held_by = Some(line);
+                self.held_back.notify_one();
             }
         }
+        (turn, id)
     }
 
     pub fn end(&self, id: RequestId, reply: Reply) {
@@ -167,7 +175,7 @@ impl CallPacing {
         let Some(last) = state.last_replied else { return };
         let request = &mut state.requests[last];
         if request.reply.replace(Reply::Throttled).is_some_and(|reply| !reply.is_refusal()) && request.is_reported {
-            self.pacer.slow_down(&self.plugin, request.ticket);
+            self.pacer.with_paces(&self.caller.plugin, &mut |paces, now| paces.slow_down(request.ticket, now));
         }
     }
 
@@ -181,40 +189,33 @@ impl CallPacing {
         let mut state = self.state.lock();
         state.requests.iter_mut().for_each(|request| _ = request.reply.get_or_insert(Reply::Other));
         self.report(&mut state);
-        if let Some(unused) = state.granted.take() {
-            self.pacer.end(&self.plugin, unused, Reply::Other);
-        }
-        if let Some(pace) = state.held_by {
-            return Paced::HeldBack(pace);
+        if let Some(line) = state.held_by {
+            return Paced::HeldBack(line);
         }
         let last = state.last_replied.map(|last| &state.requests[last]);
         let Some(last) = last.filter(|last| last.reply.is_some_and(Reply::is_refusal)) else { return Paced::No };
-        let mut writes = state.requests.iter().filter(|request| request.is_write).chain([last]);
-        let had_no_effect = !had_other_effects && writes.all(|request| request.reply == Some(Reply::Throttled));
-        if had_no_effect && self.pacer.accepts_others(&self.plugin, last.ticket, last.to) {
+        let mut writes =
+            state.requests.iter().filter(|request| request.is_write).chain([last]).map(|request| request.reply);
+        let mut accepts_others = false;
+        let mut ask = |paces: &mut Paces, now| accepts_others = paces.accepts_others(last.ticket, last.to, now);
+        self.pacer.with_paces(&self.caller.plugin, &mut ask);
+        if had_other_effects || !accepts_others {
+            Paced::Refused
+        } else if writes.all(|reply| reply == Some(Reply::Throttled)) {
             Paced::Throttled
+        } else if state.requests.len() == 1 && last.reply == Some(Reply::PartlyThrottled) {
+            Paced::PartlyThrottled
         } else {
             Paced::Refused
         }
     }
 
     fn report(&self, state: &mut State) {
-        for index in 0..state.requests.len() {
-            let Request { ticket, reply: Some(reply), is_reported: false, .. } = state.requests[index] else {
-                continue;
-            };
-            state.requests[index].is_reported = true;
-            self.pacer.end(&self.plugin, ticket, reply);
-            if reply == Reply::Throttled {
-                self.slow_first_destination(state, ticket);
+        for request in state.requests.iter_mut().filter(|request| !request.is_reported) {
+            if let Some(reply) = request.reply {
+                request.is_reported = true;
+                self.pacer.with_paces(&self.caller.plugin, &mut |paces, now| paces.end(request.ticket, reply, now));
             }
-        }
-    }
-
-    /// Calls must start no faster than their `later` request gets through, or each refusal would repeat the first one's effect.
-    fn slow_first_destination(&self, state: &State, later: Ticket) {
-        if let Some(first) = state.requests.first().filter(|first| first.ticket.pace != later.pace) {
-            self.pacer.slow_down(&self.plugin, first.ticket);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The released controller, for programs that use it. A relay uses [`super::AutomaticSlots`] and pacing instead.
+//! The released controller, for programs that use it. A relay uses [`super::Limit`] and pacing instead.
 //!
 //! The *level* doubles while its slots are in use and successful calls don't slow down. A *brake* below it follows the
 //! target's refusals.

@@ -1,15 +1,15 @@
 //! Decides how many calls a plugin runs at once with `relay.concurrency = "auto"`.
 
-mod automatic;
 mod compat;
+mod limit;
 
 use std::time::Duration;
 
-#[doc(hidden)]
-pub use automatic::AutomaticSlots;
 pub use compat::{Concurrency, Started};
+#[doc(hidden)]
+pub use limit::{Call, Limit};
 
-/// The fewest slots of a plugin, with which it starts.
+/// The slots with which a plugin starts. Only timeouts and refusals lead to fewer.
 pub const CONCURRENCY_START: usize = 16;
 /// The most slots of a plugin.
 pub const CONCURRENCY_MAX: usize = 512;

@@ -45,12 +45,6 @@ impl Dependency {
         Dependency(hash.0)
     }
 
-    /// Returns another that stands for this one's retries, and the reverse.
-    #[doc(hidden)]
-    pub fn twin(self) -> Dependency {
-        Dependency(!self.0)
-    }
-
     /// Returns the combination of two.
     pub(crate) fn with(self, other: Dependency) -> Dependency {
         Dependency(self.0.rotate_left(5) ^ other.0)

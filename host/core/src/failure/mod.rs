@@ -12,6 +12,9 @@
 //! 7. Whatever waits is visible: it is `pending` or `held`, and its history says why.
 //! 8. A message that its target would accept isn't notably later than in a plain queue.
 //! 9. A target that says "slow down" is obeyed ([`crate::pacing`]), and a throttled call uses no attempt.
+//! 10. A target whose first attempts time out gets fewer calls at a time ([`crate::concurrency`]).
+//! 11. A slow destination doesn't take the slots of the others.
+//! 12. Only evidence about load slows a destination.
 
 mod conclude;
 mod dead_letter;

@@ -13,21 +13,21 @@ const THROTTLED_REPEATS_MAX: u8 = 10;
 /// The longest that a message is held back at once.
 pub const HOLD_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// The error in the history of a message that is held back.
-pub const HELD_BACK: &str = "held back until its turn, because its destination is refusing requests";
+/// How the error in the history of a held-back message starts.
+pub const HELD_BACK: &str = "held back until its turn";
 
 /// The shortest interval between the probes of an ordered key.
 const PROBE_EVERY: Duration = Duration::from_secs(15);
 
 #[doc(hidden)]
 impl Ended<'_> {
-    /// Releases a message until its turn at the pace `cause`, which is expected `within` this time.
+    /// Releases a message until its turn in the line `cause`, which is expected `within` this time.
     pub fn conclude_held_back(&self, cause: Dependency, within: Duration) -> Conclusion {
         let after = self.before_expiry(within.min(HOLD_MAX)).max(Duration::from_secs(1));
         let wait = Wait {
             cause,
             delay_ms: milliseconds(after),
-            // Only its pace wakes it, not a recovery.
+            // Only its turn wakes it, not a recovery.
             earliest_ms: milliseconds(after),
             plain_ms: milliseconds(self.past.lead()),
             failing_ms: milliseconds(self.past.failing_for()),

@@ -15,7 +15,7 @@ impl Pick {
 
 /// Returns how many of these slots retries may use at once. They may hang, and a new message must still find a free one.
 pub fn retry_slots(slots: usize) -> usize {
-    slots - slots / 4
+    slots - (slots / 4).max(usize::from(slots > 1))
 }
 
 /// How many of the messages of a claim may be retries.

@@ -35,6 +35,15 @@ pub struct Grants {
     pub grantable_networks: Vec<IpNet>,
 }
 
+impl Grants {
+    /// Returns whether requests may go to more than one origin, broker or customer endpoint.
+    #[doc(hidden)]
+    pub fn has_several_servers(&self) -> bool {
+        let has_wildcard = self.hosts.iter().any(|host| !host.is_exact());
+        has_wildcard || !self.endpoint_hosts.is_empty() || self.hosts.len() + self.brokers.len() > 1
+    }
+}
+
 /// `[sandbox]` in outboxd.toml: the global allowlist and limits, which no manifest can exceed.
 #[derive(Clone, Debug)]
 pub struct Ceiling {

@@ -82,7 +82,7 @@ impl Delivery<'_> {
             permit => permit,
         };
         let Some(called) = call_until_stopped(self.sandbox, self.version, &part).await else { return };
-        let BatchReport { call, each, needs_split, is_repeatable } = match called {
+        let BatchReport { mut call, each, needs_split, is_repeatable } = match called {
             Ok(report) if report.call.paced.is_held_back() => {
                 return self.postpone(part, || Called::held_back(report.call.paced));
             }
@@ -93,6 +93,11 @@ impl Delivery<'_> {
                 return part.into_iter().for_each(|member| member.respond(Called::without_call(outcome.clone())));
             }
         };
+        // The handler has told the stored messages from the others, so nothing of those was stored.
+        if call.paced == Paced::PartlyThrottled && each.iter().any(|judged| judged.verdict.outcome == Outcome::Success)
+        {
+            call.paced = Paced::Throttled;
+        }
         let (version, call, count) = (self.version, Arc::new(call), part.len());
         version.usage.note(&part[0].claim.message.topic, call.cpu, call.memory);
         counter!("outboxd_batch_calls_total", "plugin" => version.name.to_string()).increment(1);

@@ -332,6 +332,7 @@ impl Plugins for Registry {
                     .clone()
                     .or_else(|| plugin.newest().extras.shared_limit.clone()),
                 pacing: plugin.version.extras.pacing,
+                has_several_servers: plugin.version.manifest.grants.has_several_servers(),
                 deadline: Some(plugin.version.manifest.limits.deadline),
             },
             order: plugin.version.manifest.order,

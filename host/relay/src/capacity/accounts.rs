@@ -6,10 +6,8 @@ use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::PluginLimits;
 use outboxd_core::concurrency::{CONCURRENCY_START, CallEnd, Headroom, Restraint};
-use outboxd_core::failure::Dependency;
 use outboxd_core::shared_limit::SharedLimit;
 
-use super::held_back::{HELD_FOR_MAX, HeldBack, Overflow};
 use super::message::{Facts, OutboxId, Queued, Slot};
 use super::plugin::PluginAccount;
 use super::shared::{SharedAccount, SharedUsage};
@@ -32,6 +30,7 @@ pub struct Capacity<M> {
     pub(super) plugins: BTreeMap<Arc<str>, PluginAccount<M>>,
     pub(super) shared: BTreeMap<Arc<str>, SharedAccount>,
     pub(super) outbox_count: usize,
+    last_outbox: OutboxId,
     pub(super) to_wake: Vec<OutboxId>,
     pub(super) to_release: Vec<Released<M>>,
 }
@@ -39,15 +38,16 @@ pub struct Capacity<M> {
 pub struct Start<M> {
     pub message: M,
     pub slot: Slot,
-    pub waited: Duration,
+    pub has_waited: bool,
 }
 
 /// How a message left its slot.
-pub enum Finished<M> {
+#[derive(Clone, Copy)]
+pub enum Finished {
     Called(CallEnd),
     NotCalled,
-    /// Its call was ended, because it has to wait for this pace.
-    HeldBack(M, Dependency),
+    /// Its call was ended, because it has to wait for its destination.
+    HeldBack,
 }
 
 pub enum Released<M> {
@@ -55,7 +55,6 @@ pub enum Released<M> {
     Stale(M),
     /// Its outbox is stopping.
     Stopped(M),
-    HeldBack(Overflow<M>),
 }
 
 impl<M> Capacity<M> {
@@ -65,6 +64,7 @@ impl<M> Capacity<M> {
             memory_budget,
             plugin_count: 0,
             outbox_count: 0,
+            last_outbox: 0,
             plugins: BTreeMap::new(),
             shared: BTreeMap::new(),
             to_wake: Vec::new(),
@@ -109,20 +109,6 @@ impl<M> Capacity<M> {
         self.shared.entry(name.clone()).or_default()
     }
 
-    pub fn held_back(&mut self, plugin: &str) -> Option<(&mut HeldBack<M>, usize)> {
-        let plugin = self.plugins.get_mut(plugin)?;
-        let slots = plugin.slots();
-        Some((&mut plugin.held_back, slots))
-    }
-
-    pub fn wanted(&self, plugin: &str, cause: Dependency, now: Instant) -> Option<usize> {
-        self.plugins.get(plugin)?.wanted(cause, now)
-    }
-
-    pub fn starts(&self, plugin: &str) -> u64 {
-        self.plugins.get(plugin).map_or(0, |plugin| plugin.starts)
-    }
-
     pub(super) fn plugin(&mut self, name: &Arc<str>, limits: &PluginLimits, now: Instant) -> &mut PluginAccount<M> {
         if let Some(shared) = &limits.shared {
             self.shared.entry(shared.clone()).or_default();
@@ -154,7 +140,7 @@ impl<M> Capacity<M> {
                     let waiting = load.messages.saturating_sub(plugin.batched_messages).div_ceil(load.per_call);
                     (plugin.batch_calls, (plugin.batch_calls + waiting).min(load.concurrency))
                 }
-                None => (plugin.outboxes.total.running, plugin.messages() + usize::from(!plugin.held_back.is_empty())),
+                None => (plugin.outboxes.total.running, plugin.messages()),
             };
             usage.running += running;
             usage.upcoming += all.saturating_sub(running);
@@ -186,14 +172,8 @@ impl<M> Capacity<M> {
             let running = self.shared_usage(&shared).running;
             self.shared.get_mut(&shared)?.start(running, now)
         });
-        let plugin = self.plugins.get_mut(&name)?;
-        let (Queued { message, facts, since }, turn) = plugin.start(now)?;
-        let is_over_share = facts.endpoint.is_some_and(|standing| !plugin.start_endpoint_call(standing, now));
-        Some(Start {
-            message,
-            slot: Slot { plugin: name, facts, started: now, turn, is_over_share, shared_start },
-            waited: now - since,
-        })
+        let (Queued { message, since, .. }, slot) = self.plugins.get_mut(&name)?.start(name, now)?;
+        Some(Start { message, slot: Slot { shared_start, ..slot }, has_waited: since < now })
     }
 
     /// Starts a batch call. If its plugin's shared limit has no room, returns when to try again, if that is known.
@@ -220,16 +200,17 @@ impl<M> Capacity<M> {
         self.wake_waiting(None, now);
     }
 
-    pub fn finish(&mut self, slot: &Slot, finished: Finished<M>, now: Instant) {
-        if let Finished::Called(end) = finished {
-            self.observe(slot, end, now);
+    pub fn finish(&mut self, slot: &Slot, finished: Finished, now: Instant) {
+        let end = if let Finished::Called(end) = finished { Some(end) } else { None };
+        if end.is_some() && now >= slot.started + WAITING_CALL {
+            self.note_fixed_limit(&slot.plugin, now);
         }
         let Some(plugin) = self.plugins.get_mut(&slot.plugin) else { return };
-        plugin.finish(slot, now);
+        plugin.finish(slot, end, now);
         if !matches!(finished, Finished::NotCalled) {
             plugin.prefetch.call_ended();
         }
-        if !matches!(finished, Finished::Called(_)) {
+        if end.is_none() {
             plugin.refund_rate();
             let shared = plugin.limits.shared.as_ref().and_then(|name| self.shared.get_mut(name));
             shared.zip(slot.shared_start.clone()).into_iter().for_each(|(shared, start)| shared.refund(start));
@@ -238,50 +219,38 @@ impl<M> Capacity<M> {
         // the slot of a retry.
         let needs_no_claim = slot.facts.may_have_successor
             && !slot.facts.is_retry
-            && matches!(finished, Finished::Called(CallEnd::Success))
+            && end == Some(CallEnd::Success)
             && plugin.allows_successors(slot.facts.outbox, now);
-        if let Finished::HeldBack(message, pace) = finished {
-            let queued = Queued { message, facts: slot.facts, since: now };
-            let overflow = match plugin.batch_load() {
-                Some(load) => Some(plugin.held_back.schedule_batched(pace, queued, load.per_call, now)),
-                None => plugin.held_back.push(pace, queued, now),
-            };
-            self.to_release.extend(overflow.map(Released::HeldBack));
-        }
         if plugin.has_room(now) {
             self.wake_waiting(None, now);
             self.to_wake.extend((!needs_no_claim).then_some(slot.facts.outbox));
         }
     }
 
-    /// Lets automatic concurrency count a call, or notes that a fixed limit is the bottleneck.
-    fn observe(&mut self, slot: &Slot, end: CallEnd, now: Instant) {
-        let has_waited = now >= slot.started + WAITING_CALL;
-        let is_relay_full = has_waited && self.running_calls() + self.plugin_count > self.calls_max;
-        let Some(plugin) = self.plugins.get_mut(&slot.plugin) else { return };
-        let running = plugin.outboxes.total.running;
-        let Some(scaling) = plugin.limits.scaling else {
-            if has_waited && running >= plugin.slots() {
-                plugin.full = Some((now, Restraint::PluginSetting));
-            } else if is_relay_full {
-                plugin.full = Some((now, Restraint::RelaySetting));
-            }
-            return;
-        };
-        if !plugin.automatic.end(slot.started, end, running, now) {
-            return;
+    /// Notes a fixed limit that is the bottleneck.
+    fn note_fixed_limit(&mut self, name: &str, now: Instant) {
+        let is_relay_full = self.running_calls() + self.plugin_count > self.calls_max;
+        let Some(plugin) = self.plugins.get_mut(name) else { return };
+        if plugin.outboxes.total.running >= plugin.slots() {
+            plugin.full = Some((now, Restraint::PluginSetting));
+        } else if is_relay_full {
+            plugin.full = Some((now, Restraint::RelaySetting));
         }
+    }
+
+    /// Bounds a plugin's automatic slots by what the others leave.
+    pub(super) fn update_headroom(&mut self, name: &str) {
+        let Some(scaling) = self.plugins.get(name).and_then(|plugin| plugin.limits.scaling) else { return };
         let mut slots = self.calls_max.saturating_sub(UNGROWN_SLOTS);
         let mut memory = self.memory_budget.unwrap_or(0);
-        for (_, other) in self.plugins.iter().filter(|(name, other)| **name != slot.plugin && other.messages() > 0) {
+        for (_, other) in self.plugins.iter().filter(|(other, plugin)| ***other != *name && plugin.messages() > 0) {
+            let instance_bytes = other.limits.scaling.map_or(0, |scaling| scaling.instance_bytes);
             slots = slots.saturating_sub(other.slots());
-            memory = memory.saturating_sub(
-                other.limits.scaling.map_or(0, |scaling| scaling.instance_bytes) * other.slots() as u64,
-            );
+            memory = memory.saturating_sub(instance_bytes * other.slots() as u64);
         }
         let instances = usize::try_from(memory / scaling.instance_bytes.max(1)).unwrap_or(usize::MAX);
-        if let Some(plugin) = self.plugins.get_mut(&slot.plugin) {
-            plugin.automatic.adjust(Headroom { slots, instances, deadline: scaling.deadline }, now);
+        if let Some(plugin) = self.plugins.get_mut(name) {
+            plugin.automatic.headroom = Headroom { slots, instances, deadline: scaling.deadline };
         }
     }
 
@@ -298,8 +267,7 @@ impl<M> Capacity<M> {
     pub fn next_event(&self, now: Instant) -> Option<Instant> {
         let of_plugin = |plugin: &PluginAccount<M>| {
             let stale_at = plugin.outboxes.oldest_queued_at().map(|since| since + QUEUED_FOR_MAX);
-            let overflows_at = plugin.held_back.oldest_held_at().map(|since| since + HELD_FOR_MAX);
-            earlier(earlier(stale_at, overflows_at), self.next_start_of(plugin, now))
+            earlier(stale_at, self.next_start_of(plugin, now))
         };
         self.plugins.values().filter_map(of_plugin).min()
     }
@@ -309,17 +277,16 @@ impl<M> Capacity<M> {
         for plugin in self.plugins.values_mut() {
             let stale = plugin.outboxes.remove(|queued| now >= queued.since + QUEUED_FOR_MAX);
             self.to_release.extend(stale.into_iter().map(|queued| Released::Stale(queued.message)));
-            let overflow = plugin.held_back.remove(|queued| now >= queued.since + HELD_FOR_MAX, now);
-            self.to_release.extend(overflow.into_iter().map(Released::HeldBack));
         }
         if !self.to_release.is_empty() {
             self.wake_waiting(None, now);
         }
     }
 
-    /// Counts a new outbox.
-    pub fn join(&mut self) {
+    pub fn join(&mut self) -> OutboxId {
         self.outbox_count += 1;
+        self.last_outbox += 1;
+        self.last_outbox
     }
 
     /// Forgets an outbox that has stopped.
@@ -335,8 +302,7 @@ impl<M> Capacity<M> {
         let is_own = |queued: &Queued<M>| queued.facts.outbox == outbox;
         for plugin in self.plugins.values_mut() {
             let queued = plugin.outboxes.remove(is_own).into_iter().map(|queued| queued.message);
-            let held_back = plugin.held_back.remove(is_own, now).into_iter().map(|overflow| overflow.message);
-            self.to_release.extend(queued.chain(held_back).map(Released::Stopped));
+            self.to_release.extend(queued.map(Released::Stopped));
             plugin.outboxes.line_up(outbox, None);
         }
         self.shared.values_mut().for_each(|shared| shared.set_due(outbox, None, std::iter::empty(), now));

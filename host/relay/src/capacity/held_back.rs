@@ -1,255 +1,87 @@
-//! The messages of one plugin that wait in memory for their turn at a paced destination.
+//! The turns of one plugin's requests at slowed destinations, and when its held-back messages are due.
 //!
-//! Only the next few seconds' worth stay here, because a leased message ignores a pause, and loses an attempt in a crash.
-//! The others go back to the table, and are woken when a line runs short. Batches have no line, since they wait in their slots.
+//! Those messages wait in the table, where the waker fetches them. One that becomes due by itself may have to be held back again.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use outboxd_base::plugins::pacing::{Turn, TurnRequest};
+use outboxd_base::plugins::pacing::{BRIEF_WAIT, Caller, Turn, TurnRequest};
 use outboxd_core::failure::{Dependency, HOLD_MAX};
-use outboxd_core::pacing::{Pace, Paces, Ticket};
+use outboxd_core::pacing::{Line, Paces};
 
-use super::message::Queued;
+/// A message that waits to be woken is due after this time plus three times its estimated wait.
+const WOKEN_WITHIN: Duration = Duration::from_secs(300);
 
-/// The longest that a message waits in memory.
-pub const HELD_FOR_MAX: Duration = Duration::from_secs(5);
-/// A message from the table goes first after this time, so that it isn't released again.
-const OVERDUE_AFTER: Duration = Duration::from_secs(3);
-/// Each queue of a line has room for two seconds' worth of messages, up to twice this many.
-const TURNS_PER_SECOND_MAX: usize = 128;
-/// The limits of all lines together.
-const MESSAGES_MAX: usize = 1024;
-const BYTES_MAX: usize = 16 << 20;
-/// A released message is due after this time plus three times its estimated wait. It is normally woken before that, while one that
-/// came too early would have to be held back again.
-const RELEASED_FOR_MIN: Duration = Duration::from_secs(300);
-
-pub struct HeldBack<M> {
+#[derive(Default)]
+pub struct HeldBack {
     pub paces: Paces,
-    /// A sorted map, so that a simulation can be replayed.
-    lines: BTreeMap<Dependency, Line<M>>,
-    /// When the last released message of each pace is expected to have its turn.
-    horizons: BTreeMap<Dependency, Horizon>,
-    messages: usize,
-    bytes: usize,
+    /// By the cause that is stored with their messages.
+    lines: BTreeMap<Dependency, LineEnd>,
 }
 
-/// A message that has to wait in the table.
-pub struct Overflow<M> {
-    pub message: M,
-    /// Its pace, or for a retry the twin of that, so that retries are woken separately.
-    pub pace: Dependency,
-    pub due_in: Duration,
-}
-
-struct Horizon {
-    turn: Instant,
-    /// How many more messages fit into the batch that has this turn.
+/// The place of the last message in a line.
+struct LineEnd {
+    line: Line,
+    due: Instant,
+    /// How many more messages fit into its batch.
     room: usize,
 }
 
-struct Line<M> {
-    /// By [`Kind`], each oldest first.
-    queues: [VecDeque<Queued<M>>; 3],
-    turns: usize,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    New,
-    Retry,
-    /// A first attempt that has already waited in the table.
-    Woken,
-}
-
-impl<M> HeldBack<M> {
-    pub fn new() -> Self {
-        HeldBack { paces: Paces::default(), lines: BTreeMap::new(), horizons: BTreeMap::new(), messages: 0, bytes: 0 }
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.messages == 0
-    }
-
+impl HeldBack {
     /// Decides when a request of a running call may be sent. `slots` is the plugin's concurrency.
-    pub fn take_turn(&mut self, request: TurnRequest, slots: usize, now: Instant) -> Turn {
-        let id = self.paces.choose(request.to, now);
-        let mut wait = Duration::ZERO;
-        let mut is_behind = false;
-        let applies =
-            |pace: &&Pace| pace.is_active(now) && (request.is_retry || pace.first_attempts_turn(now) != Some(now));
-        if let Some(pace) = self.paces.get(id).filter(applies) {
-            wait = turn_of(pace, request.is_retry, now) - now;
-            if request.can_hold && (wait > request.patience || self.lines.contains_key(&id)) {
-                return Turn::Hold(id);
-            }
-            is_behind = wait > pace.interval();
-            wait = wait.min(request.patience);
+    pub(super) fn take_turn(&mut self, caller: &Caller, request: TurnRequest, slots: usize, now: Instant) -> Turn {
+        let line = Line { destination: self.paces.choose(request.to, now), is_retry: caller.is_retry };
+        let wait = self.paces.next_turn(line, now).map_or(Duration::ZERO, |turn| turn.at - now);
+        if request.can_hold && wait > if caller.is_patient { request.patience } else { BRIEF_WAIT } {
+            return Turn::Hold(line);
         }
-        Turn::After { wait, ticket: self.paces.start(id, slots, wait, now), is_behind }
+        let wait = wait.min(request.patience);
+        Turn::After { wait, ticket: self.paces.start(line, slots, wait, now) }
     }
 
-    /// Puts a message in line, and returns one that has to leave it.
-    pub fn push(&mut self, pace: Dependency, queued: Queued<M>, now: Instant) -> Option<Overflow<M>> {
-        let kind = match queued.facts {
-            facts if facts.is_retry => Kind::Retry,
-            facts if facts.was_held_back => Kind::Woken,
-            _ => Kind::New,
-        };
-        let room = 2 * self.turns_per_second(pace) * if queued.facts.was_held_back { 2 } else { 1 };
-        let is_full = self.messages >= MESSAGES_MAX || self.bytes >= BYTES_MAX;
-        self.messages += 1;
-        self.bytes += queued.facts.bytes;
-        let line = self.lines.entry(pace).or_insert_with(|| Line { queues: Default::default(), turns: 0 });
-        let queue = &mut line.queues[kind as usize];
-        queue.push_back(queued);
-        if queue.len() <= room && !is_full {
-            return None;
-        }
-        let leaving = if kind == Kind::New { queue.pop_front() } else { queue.pop_back() }?;
-        Some(self.overflow(pace, leaving, now))
-    }
-
-    /// Releases a message of a batch until its turn. It shares that with others, so that they return as a full batch.
-    pub fn schedule_batched(
+    /// Puts a message at the end of a line, and returns when it is due. `server_wait` stands in for the gap of a line that isn't
+    /// paced. The waker can't fill a large batch, so `per_call` messages are due together, at their estimated turn.
+    pub(super) fn push(
         &mut self,
-        pace: Dependency,
-        queued: Queued<M>,
-        per_call: usize,
+        line: Line,
+        server_wait: Duration,
+        per_call: Option<usize>,
         now: Instant,
-    ) -> Overflow<M> {
-        self.horizons.retain(|_, horizon| horizon.turn > now);
-        let step = self.interval(pace);
-        let next_turn = self.paces.get(pace).map_or(now, |pace| pace.turn(now));
-        let pace = if queued.facts.is_retry { pace.twin() } else { pace };
-        // These would only fail again, so they wait to be woken, which a single run doesn't do.
-        let extra = if self.refuses_all_retries(pace, now) { RELEASED_FOR_MIN } else { Duration::ZERO };
-        let horizon = self.horizons.entry(pace).or_insert(Horizon { turn: next_turn, room: per_call });
-        if horizon.room == 0 {
-            *horizon = Horizon { turn: (horizon.turn + step).min(now + HOLD_MAX), room: per_call };
+    ) -> Duration {
+        if !self.lines.contains_key(&line.cause()) {
+            self.lines.retain(|_, end| now < end.due + WOKEN_WITHIN);
         }
-        horizon.room -= 1;
-        Overflow { message: queued.message, pace, due_in: extra + (horizon.turn - now) }
-    }
-
-    /// Returns the earliest turn of a line, and its pace.
-    pub fn next_turn(&self, may_retry: bool, now: Instant) -> Option<(Instant, Dependency)> {
-        let turn = |(id, line): (&Dependency, &Line<M>)| {
-            let turn =
-                |queued: &Queued<M>| self.paces.get(*id).map_or(now, |pace| turn_of(pace, queued.facts.is_retry, now));
-            line.heads()
-                .filter(|queued| may_retry || !queued.facts.is_retry)
-                .map(|queued| (turn(queued), queued.since, *id))
-                .min()
-        };
-        self.lines.iter().filter_map(turn).min().map(|(at, _, id)| (at, id))
-    }
-
-    /// Takes a message whose turn has come.
-    pub fn pop(&mut self, may_retry: bool, slots: usize, now: Instant) -> Option<(Queued<M>, Ticket)> {
-        let (_, pace) = self.next_turn(may_retry, now).filter(|(at, _)| *at <= now)?;
-        let may_retry = may_retry && self.paces.get(pace).is_none_or(|pace| pace.turn(now) <= now);
-        let queued = self.lines.get_mut(&pace)?.pop(may_retry, now)?;
-        self.count_removal(pace, &queued);
-        Some((queued, self.paces.start(pace, slots, Duration::ZERO, now)))
-    }
-
-    pub fn remove(&mut self, matches: impl Fn(&Queued<M>) -> bool, now: Instant) -> Vec<Overflow<M>> {
-        let mut removed = Vec::new();
-        for (pace, line) in &mut self.lines {
-            for queue in &mut line.queues {
-                while let Some(place) = queue.iter().position(&matches) {
-                    removed.extend(queue.remove(place).map(|queued| (*pace, queued)));
-                }
-            }
+        let turn = self.paces.next_turn(line, now);
+        let gap = turn.map_or(server_wait, |turn| turn.gap);
+        let end = self.lines.entry(line.cause()).or_insert(LineEnd { line, due: now, room: 0 });
+        if end.room == 0 || end.due <= now {
+            let step = if per_call.is_some() { gap } else { 3 * gap };
+            end.due = (end.due.max(now) + step).min(now + HOLD_MAX);
+            end.room = per_call.unwrap_or(1);
         }
-        self.horizons.retain(|_, horizon| horizon.turn > now);
-        removed.into_iter().map(|(pace, queued)| self.overflow(pace, queued, now)).collect()
+        end.room -= 1;
+        let due_in = end.due - now;
+        let waits_to_be_woken = if per_call.is_some() { self.is_refused(line, now) } else { turn.is_some() };
+        if waits_to_be_woken { due_in + WOKEN_WITHIN } else { due_in }
     }
 
-    pub fn oldest_held_at(&self) -> Option<Instant> {
-        self.lines.values().flat_map(Line::heads).map(|queued| queued.since).min()
+    pub(super) fn line(&self, cause: Dependency) -> Option<Line> {
+        Some(self.lines.get(&cause)?.line)
     }
 
-    /// Returns how many messages to wake for the pace of an [`Overflow`], or `None` if that slows nothing. `per_call` is the
-    /// size of the plugin's batches.
-    pub fn wanted(&self, cause: Dependency, per_call: Option<usize>, now: Instant) -> Option<usize> {
-        let (pace, kind) =
-            if self.paces.get(cause).is_some() { (cause, Kind::Woken) } else { (cause.twin(), Kind::Retry) };
-        let is_idle = self.paces.get(pace).filter(|pace| pace.is_active(now))?.turn(now) <= now;
-        let turns = self.turns_per_second(pace);
-        if let Some(per_call) = per_call {
-            return Some(if is_idle { per_call * turns.div_ceil(8) } else { 0 });
-        }
-        let waiting = |kind: Kind| self.lines.get(&pace).map_or(0, |line| line.queues[kind as usize].len());
-        let ahead = waiting(Kind::New) + if kind == Kind::Retry { waiting(Kind::Woken) } else { 0 };
-        let enough = if ahead > turns / 4 { turns.div_ceil(8) } else { turns };
-        let has_room = self.messages < MESSAGES_MAX / 2 && self.bytes < BYTES_MAX / 2;
-        Some(if has_room && waiting(kind) <= enough / 2 { enough - waiting(kind) } else { 0 })
+    /// Returns how many turns a line has free until the waker's next page, if it is slowed.
+    pub(super) fn free_turns(&self, line: Line, now: Instant) -> Option<usize> {
+        let turn = self.paces.next_turn(line, now)?;
+        let free = (now + BRIEF_WAIT).checked_duration_since(turn.at);
+        Some(free.map_or(0, |free| 1 + free.div_duration_f64(turn.gap) as usize))
     }
 
-    /// Returns whether the pace of an [`Overflow`] is that of retries, at a destination that refuses every request.
-    pub fn refuses_all_retries(&self, cause: Dependency, now: Instant) -> bool {
-        self.paces.get(cause.twin()).is_some_and(|pace| pace.is_active(now) && !pace.has_accepted(now))
+    /// Returns whether a line has retries for a destination that refuses every request.
+    pub(super) fn is_refused(&self, line: Line, now: Instant) -> bool {
+        line.is_retry && self.paces.refuses_all(line.destination, now)
     }
 
-    fn interval(&self, pace: Dependency) -> Duration {
-        self.paces.get(pace).map_or(Duration::ZERO, Pace::interval)
-    }
-
-    fn turns_per_second(&self, pace: Dependency) -> usize {
-        (self.interval(pace).as_secs_f64().recip() as usize).clamp(1, TURNS_PER_SECOND_MAX)
-    }
-
-    fn overflow(&mut self, pace: Dependency, queued: Queued<M>, now: Instant) -> Overflow<M> {
-        self.count_removal(pace, &queued);
-        let step = 3 * self.interval(pace);
-        let pace = if queued.facts.is_retry { pace.twin() } else { pace };
-        let horizon = self.horizons.entry(pace).or_insert(Horizon { turn: now, room: 0 });
-        horizon.turn = (now.max(horizon.turn) + step).min(now + HOLD_MAX);
-        Overflow { message: queued.message, pace, due_in: RELEASED_FOR_MIN + (horizon.turn - now) }
-    }
-
-    fn count_removal(&mut self, pace: Dependency, queued: &Queued<M>) {
-        self.messages -= 1;
-        self.bytes -= queued.facts.bytes;
-        if self.lines.get(&pace).is_some_and(|line| line.heads().next().is_none()) {
-            self.lines.remove(&pace);
-        }
-    }
-}
-
-fn turn_of(pace: &Pace, is_retry: bool, now: Instant) -> Instant {
-    pace.first_attempts_turn(now).filter(|_| !is_retry).unwrap_or_else(|| pace.turn(now))
-}
-
-impl<M> Line<M> {
-    fn heads(&self) -> impl Iterator<Item = &Queued<M>> {
-        self.queues.iter().filter_map(VecDeque::front)
-    }
-
-    /// Of eight turns, the oldest retry and the oldest first attempt get one each, and the newest first attempts the rest. The
-    /// older messages may all belong to one tenant whom the target refuses.
-    ///
-    /// A quota refuses many requests, whose retries would overflow. So early retries also get three of the turns that would go
-    /// to messages from the table.
-    fn pop(&mut self, may_retry: bool, now: Instant) -> Option<Queued<M>> {
-        self.turns += 1;
-        let head = |kind: Kind| self.queues[kind as usize].front();
-        let prefers_oldest =
-            self.turns % 8 == 4 || head(Kind::Woken).is_some_and(|queued| now >= queued.since + OVERDUE_AFTER);
-        let is_early =
-            head(Kind::Retry).is_some_and(|queued| queued.facts.failures <= 2 && !queued.facts.was_held_back);
-        let order = match self.turns % 8 {
-            _ if prefers_oldest => [Kind::Woken, Kind::New, Kind::Retry],
-            0 => [Kind::Retry, Kind::New, Kind::Woken],
-            2 | 5 | 6 if is_early => [Kind::New, Kind::Retry, Kind::Woken],
-            _ => [Kind::New, Kind::Woken, Kind::Retry],
-        };
-        let kind =
-            order.into_iter().find(|kind| head(*kind).is_some_and(|queued| may_retry || !queued.facts.is_retry))?;
-        let queue = &mut self.queues[kind as usize];
-        if kind == Kind::New && !prefers_oldest { queue.pop_back() } else { queue.pop_front() }
+    pub(super) fn is_slowed(&self, now: Instant) -> bool {
+        self.lines.values().any(|end| self.paces.next_turn(end.line, now).is_some())
     }
 }

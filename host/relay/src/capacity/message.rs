@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use outboxd_core::EndpointStanding;
-use outboxd_core::pacing::Ticket;
 
 /// Identifies an outbox within one relay.
 pub type OutboxId = u64;
@@ -21,11 +20,7 @@ pub struct Facts {
     pub outbox: OutboxId,
     pub bytes: usize,
     pub is_retry: bool,
-    /// How many of its calls have failed or were throttled.
-    pub failures: u32,
     pub has_lost_lease: bool,
-    /// It has already waited for its destination in the table.
-    pub was_held_back: bool,
     /// Its settle may claim its key's next message.
     pub may_have_successor: bool,
     /// Set if it is a copy for a customer endpoint.
@@ -36,9 +31,9 @@ pub struct Facts {
 pub struct Slot {
     pub plugin: Arc<str>,
     pub facts: Facts,
-    pub started: Instant,
-    /// Its turn at its destination, if it was held back.
-    pub turn: Option<Ticket>,
+    /// Counts its plugin's calls.
+    pub number: u64,
+    pub(super) started: Instant,
     /// Its endpoint is failing, and such endpoints already have their share of the slots. It must not be sent.
     pub is_over_share: bool,
     pub(super) shared_start: Option<std::ops::Range<Instant>>,

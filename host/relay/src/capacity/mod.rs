@@ -6,12 +6,14 @@
 //! finish    returns its slot
 //! ```
 //!
-//! The accounts are the relay's, a [`plugin`]'s, each of its [`outboxes`]', a paced destination's ([`held_back`]) and a
-//! [`shared`] limit's. A plugin's health and automatic concurrency only set their limits. A settle can claim
-//! too, if [`successors`] admits that.
+//! The accounts are the relay's, a [`plugin`]'s, each of its [`outboxes`]' and a [`shared`] limit's. A plugin's health and
+//! [`automatic`] concurrency only set their limits. A settle can claim too, if [`successors`] admits that. A call's
+//! [`destinations`] are known only once it runs.
 
 mod accounts;
+mod automatic;
 mod batches;
+mod destinations;
 mod held_back;
 mod message;
 mod outboxes;
@@ -26,6 +28,6 @@ mod successors;
 mod tests;
 
 pub use accounts::{Capacity, Finished, Released, Start};
-pub use held_back::Overflow;
+pub use destinations::LineRoom;
 pub use message::{Facts, OutboxId, Slot};
 pub use reserve::{Demand, Grant, Plan, Reach};

@@ -1,25 +1,28 @@
 //! One plugin's account: its slots, the shares of retries and failing endpoints, and its rate limit.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use outboxd_base::plugins::{Account, PluginLimits};
-use outboxd_core::concurrency::{AutomaticSlots, Restraint};
-use outboxd_core::failure::{Dependency, retry_slots};
-use outboxd_core::pacing::{Reply, Ticket};
-use outboxd_core::{Bucket, EndpointCalls, EndpointStanding};
+use outboxd_core::concurrency::{CONCURRENCY_START, CallEnd, Restraint};
+use outboxd_core::failure::retry_slots;
+use outboxd_core::{Bucket, EndpointCalls};
 
+use super::automatic::{AutomaticSlots, Moved};
 use super::batches::{BatchLoad, BatchSize};
 use super::held_back::HeldBack;
 use super::message::{OutboxId, Queued, Slot};
 use super::outboxes::Outboxes;
 use super::prefetch::{Prefetch, claim_min};
-use super::retries::{self, ClaimShare, OddSlot};
+use super::retries::{ClaimShare, OddSlot};
 
 pub(super) struct PluginAccount<M> {
     pub limits: PluginLimits,
+    /// Its slots as of the last event, without those of calls that have moved to their server.
+    own_slots: usize,
     pub automatic: AutomaticSlots,
     pub outboxes: Outboxes<M>,
-    pub held_back: HeldBack<M>,
+    pub held_back: HeldBack,
     pub prefetch: Prefetch,
     /// How many of its messages have started so far.
     pub starts: u64,
@@ -42,9 +45,10 @@ impl<M> PluginAccount<M> {
     pub fn new(now: Instant) -> Self {
         PluginAccount {
             limits: PluginLimits::default(),
+            own_slots: 1,
             automatic: AutomaticSlots::new(now),
             outboxes: Outboxes::new(),
-            held_back: HeldBack::new(),
+            held_back: HeldBack::default(),
             prefetch: Prefetch::new(now),
             starts: 0,
             batch: None,
@@ -66,20 +70,44 @@ impl<M> PluginAccount<M> {
         // The messages of a former version's batches would otherwise count as a call each, and fill the relay.
         self.batch = self.batch.filter(|_| limits.batch.is_some() || self.outboxes.total.running > limits.concurrency);
         self.limits = limits;
-        if self.outboxes.total.running == 0 {
-            self.automatic.idle(now);
+        self.update_slots(now);
+    }
+
+    pub fn update_slots(&mut self, now: Instant) {
+        self.own_slots =
+            if self.limits.scaling.is_some() { self.automatic_limit(now).0 } else { self.limits.concurrency.max(1) };
+    }
+
+    pub fn automatic_limit(&self, now: Instant) -> (usize, Restraint) {
+        match self.automatic.own(now) {
+            // No server has caused that cut, and the successes that would end it count for their servers.
+            (slots, _) if slots < CONCURRENCY_START && self.moves_calls() => (CONCURRENCY_START, Restraint::Demand),
+            limit => limit,
         }
     }
 
     /// Returns the most concurrent calls.
     pub fn slots(&self) -> usize {
-        // After automatic slots were halved, the retries in flight would leave none for first attempts.
-        let excess = self.outboxes.total.running_retries.saturating_sub(retry_slots(self.limit()));
-        self.limit() + if self.limits.scaling.is_some() { excess } else { 0 }
+        if self.limits.scaling.is_none() {
+            return self.own_slots;
+        }
+        // After automatic slots were lowered, the retries in flight would leave none for first attempts.
+        let excess = self.own_retries().saturating_sub(retry_slots(self.own_slots));
+        self.own_slots + self.moved().calls + excess
     }
 
-    fn limit(&self) -> usize {
-        if self.limits.scaling.is_some() { self.automatic.limit } else { self.limits.concurrency.max(1) }
+    /// Returns whether each of its servers has a limit of its own. Only pacing sees where a call goes.
+    pub fn moves_calls(&self) -> bool {
+        self.limits.scaling.is_some() && self.limits.has_several_servers && self.limits.pacing != Some(false)
+    }
+
+    fn moved(&self) -> Moved {
+        if self.limits.scaling.is_some() { self.automatic.moved(self.own_slots) } else { Moved::default() }
+    }
+
+    /// Returns how many of its own slots run retries.
+    fn own_retries(&self) -> usize {
+        self.outboxes.total.running_retries - self.moved().retries
     }
 
     /// Returns how many messages are running, queued or being claimed.
@@ -98,11 +126,6 @@ impl<M> PluginAccount<M> {
     /// Returns its load if it takes batches. Its first claim is that of any plugin, since no message's size is known.
     pub fn batch_load(&self) -> Option<BatchLoad> {
         Some(self.batch?.load(self.slots(), self.batch_calls, self.messages()))
-    }
-
-    /// Returns how many messages to wake for the pace of an [`super::Overflow`], or `None` if that slows nothing.
-    pub fn wanted(&self, cause: Dependency, now: Instant) -> Option<usize> {
-        self.held_back.wanted(cause, self.batch_load().map(|load| load.per_call), now)
     }
 
     /// Returns how many messages may queue. Under a rate limit, they would only wait.
@@ -133,8 +156,8 @@ impl<M> PluginAccount<M> {
 
     /// Sets slots aside for an outbox's claim, and returns the retries' share of them.
     pub fn reserve(&mut self, outbox: OutboxId, slots: usize, now: Instant) -> ClaimShare {
-        let retries = self.outboxes.total.running_retries + self.outboxes.total.queued_retries;
-        let mut share = self.odd_slot.divide(self.messages(), retries, slots, now);
+        let retries = self.own_retries() + self.outboxes.total.queued_retries;
+        let mut share = self.odd_slot.divide(self.messages() - self.moved().calls, retries, slots, now);
         share.is_optional &= self.limits.batch.is_none();
         self.outboxes.change(outbox, |account| {
             account.reserved += slots;
@@ -144,7 +167,7 @@ impl<M> PluginAccount<M> {
     }
 
     fn may_retry(&self) -> bool {
-        self.batch.is_some() || retries::may_start(self.outboxes.total.running_retries, self.limit())
+        self.batch.is_some() || self.own_retries() < retry_slots(self.own_slots)
     }
 
     pub fn push(&mut self, queued: Queued<M>) {
@@ -157,50 +180,38 @@ impl<M> PluginAccount<M> {
     /// Returns when its own limits let a waiting message start, unless that takes a finished call.
     pub fn next_start(&self, now: Instant) -> Option<Instant> {
         let total = self.outboxes.total;
-        if (total.queued == 0 && self.held_back.is_empty())
-            || (self.limits.batch.is_none() && total.running >= self.slots())
-        {
-            return None;
-        }
         let has_queued = total.queued > if self.may_retry() { 0 } else { total.queued_retries };
-        let turn = if has_queued { now } else { self.held_back.next_turn(self.may_retry(), now)?.0 };
-        Some(self.bucket(0, now).map_or(turn, |bucket| turn.max(now + bucket.until_next())))
+        let has_slot = self.limits.batch.is_some() || total.running < self.slots();
+        (has_queued && has_slot).then(|| self.bucket(0, now).map_or(now, |bucket| now + bucket.until_next()))
     }
 
     /// Starts the message that [`PluginAccount::next_start`] allows now.
-    pub fn start(&mut self, now: Instant) -> Option<(Queued<M>, Option<Ticket>)> {
-        let (queued, turn) = match self.held_back.pop(self.may_retry(), self.slots(), now) {
-            Some((queued, turn)) => (queued, Some(turn)),
-            None => (self.outboxes.pop(self.may_retry())?, None),
-        };
+    pub fn start(&mut self, plugin: Arc<str>, now: Instant) -> Option<(Queued<M>, Slot)> {
+        let queued = self.outboxes.pop(self.may_retry())?;
+        let facts = queued.facts;
         self.starts += 1;
         self.bucket = self.bucket(1, now).map(|bucket| (bucket, now));
-        self.outboxes.change(queued.facts.outbox, |account| {
+        self.outboxes.change(facts.outbox, |account| {
             account.running += 1;
-            account.running_retries += usize::from(queued.facts.is_retry);
+            account.running_retries += usize::from(facts.is_retry);
         });
-        if queued.facts.has_lost_lease {
-            self.automatic.saw_crash_suspect();
-        }
-        Some((queued, turn))
+        let slots = if self.moves_calls() { self.automatic.ceiling() } else { self.own_slots };
+        let is_over_share = facts.endpoint.is_some_and(|standing| !self.endpoint_calls.start(standing, slots, now));
+        self.automatic.start(self.starts, facts.has_lost_lease, now);
+        Some((queued, Slot { plugin, facts, number: self.starts, started: now, is_over_share, shared_start: None }))
     }
 
-    /// Counts a started message for its endpoint, unless failing endpoints already have their share of the slots.
-    pub fn start_endpoint_call(&mut self, standing: EndpointStanding, now: Instant) -> bool {
-        self.endpoint_calls.start(standing, self.limit(), now)
-    }
-
-    pub fn finish(&mut self, slot: &Slot, now: Instant) {
+    /// `end` is `None` if the plugin sent nothing.
+    pub fn finish(&mut self, slot: &Slot, end: Option<CallEnd>, now: Instant) {
         if let Some(standing) = slot.facts.endpoint.filter(|_| !slot.is_over_share) {
             self.endpoint_calls.end(standing);
         }
+        self.automatic.finish(slot.number, end.filter(|_| self.limits.scaling.is_some()), now);
+        self.update_slots(now);
         self.outboxes.change(slot.facts.outbox, |account| {
             account.running -= 1;
             account.running_retries -= usize::from(slot.facts.is_retry);
         });
-        if let Some(unused) = slot.turn {
-            self.held_back.paces.end(unused, Reply::Other, now);
-        }
         if slot.facts.is_retry {
             self.odd_slot.retry_ended(now - slot.started, now);
         }

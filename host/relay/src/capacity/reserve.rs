@@ -110,6 +110,7 @@ impl<M> Capacity<M> {
     ) -> Plan {
         for demand in &due {
             self.plugin(&demand.plugin, &demand.limits, now);
+            self.update_headroom(&demand.plugin);
         }
         for (name, shared) in &mut self.shared {
             let members = due.iter().filter(|demand| demand.limits.shared.as_ref() == Some(name));

@@ -1,9 +1,9 @@
-//! The retries' share of a plugin's slots. Retries may all hang, and a new message must still find a free slot.
+//! The retries' share of a claim. Retries may all hang, and a new message must still find a free slot.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use outboxd_core::failure::{RetryShare, retry_slots};
+use outboxd_core::failure::RetryShare;
 
 /// Taking turns is fair enough for retries that are faster than this.
 const SLOW_RETRY: Duration = Duration::from_millis(250);
@@ -22,13 +22,8 @@ pub(super) struct OddSlot {
 pub struct ClaimShare {
     pub share: RetryShare,
     pub gets_odd_slot: bool,
-    /// Whether a claim that expects no retries may ignore the share. If it finds some, [`may_start`] still applies.
+    /// Whether a claim that expects no retries may ignore the share. If it finds some, only their share of them starts.
     pub is_optional: bool,
-}
-
-/// Returns whether another retry may start in one of `slots`, while `running` do.
-pub(super) fn may_start(running: usize, slots: usize) -> bool {
-    running < retry_slots(slots)
 }
 
 impl OddSlot {

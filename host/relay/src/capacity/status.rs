@@ -38,13 +38,11 @@ impl<M> Capacity<M> {
 }
 
 fn status<M>(name: &Arc<str>, plugin: &mut PluginAccount<M>, now: Instant) -> PluginStatus {
-    if plugin.messages() == 0 {
-        plugin.automatic.idle(now);
-    }
+    plugin.update_slots(now);
     let is_automatic = plugin.limits.scaling.is_some();
     let restraint = match plugin.full {
-        _ if !plugin.held_back.is_empty() => Restraint::Refusals,
-        _ if is_automatic => plugin.automatic.restraint,
+        _ if plugin.held_back.is_slowed(now) => Restraint::Refusals,
+        _ if is_automatic => plugin.automatic_limit(now).1,
         Some((at, restraint)) if now < at + REACHED_FOR => restraint,
         _ => Restraint::Demand,
     };

@@ -16,7 +16,7 @@ impl<M> PluginAccount<M> {
     /// Returns whether successors would pass no message that waits for this plugin.
     pub(super) fn allows_successors(&self, outbox: OutboxId, now: Instant) -> bool {
         let is_drained = self.outboxes.of(outbox).drained_at.is_some_and(|at| now < at + DRAINED_FOR);
-        let has_waiting = self.outboxes.others_in_line(outbox) > 0 || !self.held_back.is_empty();
+        let has_waiting = self.outboxes.others_in_line(outbox) > 0;
         // Only a claim takes start times, or fills a batch.
         let needs_claim = self.limits.rate.is_some() || self.limits.shared.is_some() || self.limits.batch.is_some();
         is_drained && !has_waiting && !needs_claim

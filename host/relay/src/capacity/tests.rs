@@ -1,7 +1,10 @@
 use std::time::{Duration, Instant};
 
-use outboxd_base::plugins::{Account, PluginLimits};
+use outboxd_base::plugins::pacing::{Caller, Turn, TurnRequest};
+use outboxd_base::plugins::{Account, PluginLimits, Scaling};
 use outboxd_core::concurrency::CallEnd;
+use outboxd_core::failure::Dependency;
+use outboxd_core::pacing::Destination;
 use outboxd_core::shared_limit::{Share, SharedLimit};
 use outboxd_core::{BatchLimits, EndpointStanding, Order, Rate};
 
@@ -27,6 +30,13 @@ impl Relay {
             running: vec![],
             now: Instant::now(),
         }
+    }
+
+    fn automatic() -> Relay {
+        let mut relay = Relay::new(1000, 1, 16);
+        relay.capacity = Capacity::new(1000, Some(1 << 30));
+        relay.limits.scaling = Some(Scaling { deadline: 15_000 * MS, instance_bytes: 1 });
+        relay
     }
 
     fn plan(&mut self, plugin: &str, reach: Reach) -> Plan {
@@ -57,7 +67,7 @@ impl Relay {
         self.running.extend(std::iter::from_fn(|| self.capacity.start(self.now)));
     }
 
-    fn finish(&mut self, finished: Finished<usize>) {
+    fn finish(&mut self, finished: Finished) {
         self.capacity.finish(&self.running.remove(0).slot, finished, self.now);
         self.start();
     }
@@ -216,6 +226,50 @@ fn first_attempts_get_as_much_time_as_a_slow_retry_took() {
     assert_eq!(favors_retries, [false, true]);
 }
 
+#[test]
+fn retries_in_flight_leave_a_slot_for_first_attempts_after_a_timeout_has_lowered_the_limit() {
+    let mut relay = Relay::automatic();
+    relay.add("shop", 1, false);
+    relay.add("shop", 8, true);
+    relay.now += 13_000 * MS;
+
+    relay.finish(Finished::Called(CallEnd::TimedOut));
+
+    assert_eq!(relay.claimable("shop"), 1);
+}
+
+#[test]
+fn calls_that_time_out_before_any_request_take_no_slots_from_a_plugins_servers() {
+    let mut relay = Relay::automatic();
+    relay.limits.has_several_servers = true;
+    relay.add("shop", 8, false);
+    relay.now += 15_000 * MS;
+
+    (0..8).for_each(|_| relay.finish(Finished::Called(CallEnd::TimedOut)));
+
+    assert_eq!(relay.claimable("shop"), 16);
+}
+
+#[test]
+fn retries_leave_a_quarter_of_each_servers_limit_to_first_attempts() {
+    let mut relay = Relay::automatic();
+    relay.limits.has_several_servers = true;
+    relay.claimable("shop");
+    let to = Destination::endpoint(Dependency::endpoint("slow"));
+    let mut is_sent = |is_retry| {
+        relay.add("shop", 1, is_retry);
+        let number = relay.running.last().unwrap().slot.number;
+        let caller = Caller { plugin: "shop".into(), outbox: 0, number, is_retry, is_patient: false };
+        let request = TurnRequest { to, patience: Duration::ZERO, can_hold: true };
+        matches!(relay.capacity.take_turn(&caller, request, relay.now).0, Turn::After { .. })
+    };
+
+    assert_eq!(
+        [(14, true), (6, false)].map(|(count, is_retry)| (0..count).filter(|_| is_sent(is_retry)).count()),
+        [12, 4]
+    );
+}
+
 proptest::proptest! {
     #[test]
     fn no_account_is_ever_exceeded(
@@ -230,7 +284,7 @@ proptest::proptest! {
             let claimable = relay.claimable(&plugin);
             let own = || relay.running.iter().filter(|start| *start.slot.plugin == plugin);
             proptest::prop_assert!(relay.running.len() + claimable <= calls_max && own().count() + claimable <= concurrency);
-            proptest::prop_assert!(own().filter(|start| start.slot.facts.is_retry).count() <= concurrency - concurrency / 4);
+            proptest::prop_assert!(own().filter(|start| start.slot.facts.is_retry).count() <= outboxd_core::failure::retry_slots(concurrency));
         }
     }
 }

@@ -5,19 +5,20 @@ use std::time::Duration;
 
 use outboxd_base::endpoints::Endpoints;
 use outboxd_base::handler::Checkpoints as _;
-use outboxd_base::plugins::pacing::{CallPacing, Paced};
+use outboxd_base::plugins::pacing::{CallPacing, Caller, Paced};
 use outboxd_base::plugins::{BatchGate, CallControl, CallResult, Handled, Plugins, Route};
 use outboxd_core::concurrency::CallEnd;
 use outboxd_core::failure::{Carryover, Conclusion, Dependency, Ended, HELD_BACK, Outages, Previous};
+use outboxd_core::pacing::Reply;
 use outboxd_core::{
-    AttemptRecord, Blame, Claim, CopyTopic, Held, Jitter, Order, Outcome, Reason, RetryPolicy, Settlement, Target,
-    Transition, admit,
+    AttemptRecord, Blame, Claim, Held, Jitter, Order, Outcome, Reason, RetryPolicy, Settlement, Target, Transition,
+    admit,
 };
 use outboxd_store::delivery::{DeliveryStore, Note};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -30,16 +31,10 @@ use super::conclusion::{conclude, report};
 use super::failing_endpoints::{deferred, would_be_sent};
 use super::leases::{FinalLease, HeldLease, Leases};
 use super::publishing::{FollowUpBuffer, Publishing, dead_letter_events};
-use super::recovery::Recovery;
 use super::results::{FLUSH_AT, FLUSH_AT_KEYED, FLUSH_IMMEDIATELY, Results};
 use super::slots::{OutboxSlots, Worker};
 use super::waker::Waker;
 use crate::capacity::Finished;
-
-/// A message that has waited in memory for longer is checked again before its call.
-const UNCHECKED_WAIT_MAX: Duration = Duration::from_secs(1);
-/// A frozen database must not keep the slot, or delay the start. The statement itself runs to its end.
-const CHECK_TIMEOUT: Duration = Duration::from_millis(100);
 
 pub const STOPPED: &str = "the relay stopped before the attempt started";
 
@@ -62,8 +57,6 @@ pub struct Attempts {
     pub follow_ups: FollowUpBuffer,
     pub outages: Arc<Mutex<Outages>>,
     pub waker: Arc<Waker>,
-    /// `None` if nothing would wake a message early. No retry is slowed then.
-    pub recovery: Option<Arc<Recovery>>,
     /// The relay's runtime, as opposed to the one that runs plugins.
     pub threads: Handle,
     pub draw_jitter: DrawJitter,
@@ -95,21 +88,19 @@ impl Attempts {
     ///
     /// A message of a batch has no `buffer_slot` until after its call. Otherwise a few hung batches would fill the buffer and
     /// stop all plugins. Claims still pause while the buffer is full.
-    pub async fn attempt(
-        self: &Arc<Self>,
-        mut leased: Leased,
-        route: &Route,
-        worker: &mut Worker<Leased>,
-    ) -> Finished<Leased> {
+    pub async fn attempt(self: &Arc<Self>, leased: Leased, route: &Route, worker: &Worker<Leased>) -> Finished {
         let mut attempted = self.call(&leased, route, worker).await;
-        if let Paced::HeldBack(pace) = attempted.result.paced {
+        if let Paced::HeldBack(line) = attempted.result.paced {
             metrics::counter!("outboxd_held_back_total", "plugin" => route.plugin.clone()).increment(1);
-            let carryover = &mut leased.previous.carryover;
-            carryover.batch_max = attempted.result.batch_max.or(carryover.batch_max);
-            leased.buffer_slot = None;
-            return Finished::HeldBack(leased, pace);
+            let due_in = self.slots.all.with(|capacity, now| capacity.hold_back(&route.plugin, line, now));
+            let mut held =
+                Attempted::not_called(Handled::new(host_fault(Reason::Overload, HELD_BACK.into())), Some(route));
+            held.result.batch_max = attempted.result.batch_max;
+            held.held_back = Some((line.cause(), due_in));
+            self.finish_when_buffered(leased, held, Some(worker));
+            return Finished::HeldBack;
         }
-        let finished = attempted.end(&leased).map_or(Finished::NotCalled, Finished::Called);
+        let finished = attempted.end(&leased, route).map_or(Finished::NotCalled, Finished::Called);
         if !attempted.result.handled.follow_ups.is_empty() {
             let bytes = self.follow_ups.bytes(&attempted.result.handled.follow_ups, &leased.claim.message);
             attempted.room = self.follow_ups.try_take(&route.plugin, bytes);
@@ -125,14 +116,6 @@ impl Attempts {
         }
         self.finish_when_buffered(leased, attempted, Some(worker));
         finished
-    }
-
-    /// Releases a message until its turn at a pace, which is expected `within` this time.
-    pub fn hold_back(self: &Arc<Self>, leased: Leased, pace: Dependency, within: Duration) {
-        let handled = Handled::new(host_fault(Reason::Overload, HELD_BACK.into()));
-        let mut attempted = Attempted::not_called(handled, leased.route.as_deref());
-        attempted.held_back = Some((pace, within));
-        self.finish_when_buffered(leased, attempted, None);
     }
 
     /// Submits an outcome without calling the plugin, once the result buffer has a slot.
@@ -162,7 +145,7 @@ impl Attempts {
     }
 
     /// Calls the plugin. Every failure is returned as an outcome.
-    async fn call(&self, leased: &Leased, route: &Route, worker: &mut Worker<Leased>) -> Attempted {
+    async fn call(&self, leased: &Leased, route: &Route, worker: &Worker<Leased>) -> Attempted {
         let Leased { claim, previous, lease, .. } = leased;
         let not_called = |outcome| Attempted::not_called(Handled::new(outcome), Some(route));
         if self.stopping.is_cancelled() {
@@ -186,22 +169,16 @@ impl Attempts {
             threads: self.threads.clone(),
             began: Held { id: claim.message.id, lease_id: claim.lease_id },
         });
-        let has_expired = || previous.past.expires_in.is_some_and(|left| leased.requested_at.elapsed() >= left);
-        if worker.waited > UNCHECKED_WAIT_MAX
-            && (has_expired()
-                || timeout(CHECK_TIMEOUT, checkpoints.cancelled(vec![claim.message.id]))
-                    .await
-                    .is_ok_and(|ids| !ids.is_empty()))
-        {
-            return not_called(host_fault(
-                Reason::Interrupted,
-                "it expired or was cancelled while it was held back".into(),
-            ));
-        }
         let slots = || self.slots.all.clone();
         let is_paced = route.limits.pacing.unwrap_or(self.paces_by_default);
-        let pacing = is_paced
-            .then(|| CallPacing::new(slots(), route.plugin.clone(), previous.past.is_retry, worker.slot.turn.take()));
+        let caller = || Caller {
+            plugin: route.plugin.clone(),
+            outbox: self.slots.id,
+            number: worker.slot.number,
+            is_retry: previous.past.is_retry,
+            is_patient: previous.carryover.held_back,
+        };
+        let pacing = is_paced.then(|| CallPacing::new(slots(), caller()));
         let batch_gate = route.limits.batch.map(|_| -> Arc<dyn BatchGate> {
             Arc::new(BatchCalls {
                 slots: slots(),
@@ -276,19 +253,16 @@ impl Attempts {
         let mut carryover = Carryover { held_back: held_back.is_some(), batch_max, ..previous.carryover };
         let draw = &*self.draw_jitter;
         let (Conclusion { transition, rest, wait }, is_noisy) = match (held_back, &called) {
-            (Some((pace, within)), _) => {
-                self.waker.add(&claim.message.topic, pace, within);
-                (ended.conclude_held_back(pace, within), true)
-            }
+            (Some((cause, due_in)), _) => (ended.conclude_held_back(cause, due_in), true),
             (None, Some(plugin)) => {
-                conclude(&ended, (plugin, &result), &mut carryover, &self.outages, self.recovery.is_some(), draw)
+                conclude(&ended, (plugin, &result), &mut carryover, &self.outages, self.waker.wakes_retries(), draw)
             }
             (None, None) => (ended.conclude(None, draw), false),
         };
         report(&claim, &transition, requested_at, is_noisy);
         let dead_letter_topics = || self.plugins.dead_letter_topics(&claim.message.topic);
-        if let (Some(recovery), Some(wait)) = (&self.recovery, &wait) {
-            recovery.add(&claim.message.topic, wait);
+        if let Some(wait) = &wait {
+            self.waker.add(&claim.message.topic, wait, carryover.held_back);
         }
         let events = match transition {
             Transition::Dead { .. } if !is_cancelled => {
@@ -360,7 +334,7 @@ struct Attempted {
     result: CallResult,
     /// The plugin that was called, if any.
     called: Option<Arc<str>>,
-    /// The pace that it waits for in the table, and the time within which its turn is expected.
+    /// The cause of the line that it waits in, and when it is due.
     held_back: Option<(Dependency, Duration)>,
     took: Duration,
     policy: Arc<RetryPolicy>,
@@ -373,21 +347,23 @@ struct Attempted {
 
 impl Attempted {
     /// Returns what the call says about the load on the plugin's target, if there was a call.
-    fn end(&self, leased: &Leased) -> Option<CallEnd> {
+    fn end(&self, leased: &Leased, route: &Route) -> Option<CallEnd> {
         /// A request that got no response after this long has timed out, or was about to.
         const SILENT: Duration = Duration::from_secs(2);
         self.called.as_ref()?;
         let handled = &self.result.handled;
         Some(match (&handled.outcome, handled.http_status) {
             (Outcome::Success, _) => CallEnd::Success,
-            // One customer's server says nothing about the others, and a retry says more about its message.
-            _ if CopyTopic::is_for_endpoints(&leased.claim.message.topic) || leased.previous.past.is_retry => {
-                CallEnd::Other
-            }
-            (_, Some(429 | 503)) => CallEnd::Refused,
             _ if self.result.paced != Paced::No => CallEnd::Refused,
+            // The timeout of a retry says more about its message.
+            _ if leased.previous.past.is_retry => CallEnd::Other,
+            // Without pacing, all servers share one limit, and one of them says nothing about the others.
+            _ if route.limits.has_several_servers && route.limits.pacing == Some(false) => CallEnd::Other,
             (Outcome::Fault { reason: Reason::Deadline, .. }, _) => CallEnd::TimedOut,
             (_, None) if handled.target == Target::Failed && self.took >= SILENT => CallEnd::TimedOut,
+            (_, Some(status)) if Reply::of_http(status, false) == Reply::TimedOut && self.took >= SILENT => {
+                CallEnd::TimedOut
+            }
             _ => CallEnd::Other,
         })
     }

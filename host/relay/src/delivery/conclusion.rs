@@ -59,7 +59,7 @@ pub fn conclude(
 
 /// Returns whether the target has said that it is overloaded, which is no fault of the message.
 fn was_refused(CallResult { handled, paced, .. }: &CallResult) -> bool {
-    *paced == Paced::Throttled
+    *paced != Paced::No
         || handled.http_status.is_some_and(|status| Reply::of_http(status, handled.retry_after.is_some()).is_refusal())
 }
 

@@ -20,7 +20,7 @@ use super::attempt::{Attempts, Leased, STOPPED, host_fault};
 use super::batch::{Holds, PendingResult, Slot};
 use super::results::FLUSH_AT;
 use super::slots::{Work, Worker};
-use crate::capacity::{Facts, Finished, Overflow, Released};
+use crate::capacity::{Facts, Finished, Released};
 
 impl Attempts {
     /// Starts an attempt for each claim. At most one crash suspect starts, and only after the other suspects have been
@@ -99,10 +99,7 @@ impl Attempts {
                     outbox: self.slots.id,
                     bytes: message.claim.message.bytes(),
                     is_retry: message.previous.past.is_retry,
-                    failures: message.claim.attempt.0.saturating_sub(1)
-                        + u32::from(message.previous.carryover.throttled),
                     has_lost_lease: message.claim.lapses > 0,
-                    was_held_back: message.previous.carryover.held_back,
                     may_have_successor: self.may_have_successor(&message.claim),
                     endpoint: CopyTopic::is_for_endpoints(&message.claim.message.topic)
                         .then(|| EndpointStanding::after(message.claim.key_failures)),
@@ -123,19 +120,15 @@ impl Attempts {
         self.slots.all.with(|capacity, now| capacity.end_reservation(self.slots.id, now));
     }
 
-    /// Releases the messages that are queued or held back in memory, at shutdown.
+    /// Releases the messages that are queued, at shutdown.
     pub fn release_waiting(&self) {
         self.slots.all.update(|capacity, now| capacity.stop(self.slots.id, now));
     }
 
     /// Makes the message's attempt once the result buffer has a slot. That applies backpressure: no call starts while too
     /// many results are unwritten.
-    async fn attempt_when_buffered(
-        self: &Arc<Self>,
-        mut leased: Leased,
-        worker: &mut Worker<Leased>,
-    ) -> Finished<Leased> {
-        let route = match leased.route.clone().filter(|_| worker.waited.is_zero()) {
+    async fn attempt_when_buffered(self: &Arc<Self>, mut leased: Leased, worker: &Worker<Leased>) -> Finished {
+        let route = match leased.route.clone().filter(|_| !worker.has_waited) {
             Some(route) => Ok(route),
             None => self.current_route(&leased, &worker.slot.plugin),
         };
@@ -202,9 +195,6 @@ impl Work for Leased {
         let (leased, error) = match released {
             Released::Stale(leased) => (leased, "released because it waited too long for a free slot"),
             Released::Stopped(leased) => (leased, STOPPED),
-            Released::HeldBack(Overflow { message, pace, due_in }) => {
-                return message.attempts.clone().hold_back(message, pace, due_in);
-            }
         };
         let attempts = leased.attempts.clone();
         attempts.span.in_scope(|| attempts.skip(leased, host_fault(Reason::Interrupted, error.into())));
@@ -216,14 +206,8 @@ async fn run_worker(mut leased: Leased, mut worker: Worker<Leased>) {
     loop {
         let attempts = leased.attempts.clone();
         // Pinned first, or `instrument` would copy the large future.
-        let finished =
-            pin!(attempts.attempt_when_buffered(leased, &mut worker)).instrument(attempts.span.clone()).await;
-        let is_held_back = matches!(finished, Finished::HeldBack(..));
-        let next = worker.next(finished);
-        if is_held_back && attempts.stopping.is_cancelled() {
-            attempts.release_waiting();
-        }
-        let Some(next) = next else { return };
+        let finished = pin!(attempts.attempt_when_buffered(leased, &worker)).instrument(attempts.span.clone()).await;
+        let Some(next) = worker.next(finished) else { return };
         leased = next;
         // Yield, because other plugins share these threads.
         tokio::task::yield_now().await;

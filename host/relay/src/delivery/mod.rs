@@ -1,7 +1,7 @@
 //! The delivery loop: it claims due messages, calls their plugins, and writes the results.
 //!
 //! `next.rs` decides what to claim, `dispatch.rs` takes a message to a worker, `attempt.rs` delivers it, `results.rs`
-//! batches the results, and `writer.rs` writes them. `recovery.rs` retries waiting messages early. Each outbox has its own
+//! batches the results, and `writer.rs` writes them. `waker.rs` makes waiting messages due early. Each outbox has its own
 //! loop (`relay.rs`), and `dispatcher.rs` has what they share.
 //!
 //! Waits are cancellable and work is not. A claim that is dropped midway leaves rows leased to nobody, and three such
@@ -25,7 +25,6 @@ mod leases;
 mod locked;
 mod next;
 mod publishing;
-mod recovery;
 mod relay;
 mod results;
 pub(crate) mod settings;

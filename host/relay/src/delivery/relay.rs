@@ -23,7 +23,6 @@ use super::batch::Batch;
 use super::claimer::Claimer;
 use super::leases::Leases;
 use super::next::{ClaimRequest, Planner, RelayState, Step, Until, Wait, Woken};
-use super::recovery::Recovery;
 use super::results::Results;
 use super::settings::{Concurrency, Settings};
 use super::slots::Slots;
@@ -303,7 +302,7 @@ impl Relay {
 
     fn relay_state(&self, attempts: &Attempts) -> RelayState {
         // Read in this order: a message takes its buffer slot before it stops running, so one of the two counts it.
-        let has_messages = !attempts.running.is_empty() || attempts.waker.has_messages();
+        let has_messages = !attempts.running.is_empty() || attempts.waker.has_held_back();
         let all_is_written = attempts.results.all_is_written();
         let has_queued = self
             .shared
@@ -327,7 +326,7 @@ impl Relay {
             false => self.store.due_topics().await?,
         };
         if due != Default::default() {
-            attempts.recovery.iter().for_each(|recovery| recovery.saw_messages());
+            attempts.waker.saw_messages();
         }
         let topics = due.topics.len();
         due.topics.retain(|due| !attempts.results.locked.stops(&due.topic));
@@ -393,36 +392,13 @@ impl Relay {
         let (end, background) = (CancellationToken::new(), TaskTracker::new());
         let stopping = CancellationToken::new();
         let slots = self.shared.slots.clone();
-        let wanted = move |plugin: &str, pace| slots.with(|capacity, now| capacity.wanted(plugin, pace, now));
-        // Each of those retries would fail and return to the line, so a single run would last as long as the outage.
-        let slots = self.shared.slots.clone();
-        let is_left = move |plugin: &str, pace| {
-            until == Until::NothingIsDue
-                && slots.with(|capacity, now| {
-                    capacity.held_back(plugin).is_some_and(|(held_back, _)| held_back.refuses_all_retries(pace, now))
-                })
-        };
-        let slots = self.shared.slots.clone();
-        let starts = move |plugin: &str| slots.with(|capacity, _| capacity.starts(plugin));
-        let waker = Arc::new(Waker::new(
-            self.store.clone(),
-            self.plugins.clone(),
-            Box::new(wanted),
-            Box::new(is_left),
-            Box::new(starts),
-        ));
+        let room = move |plugin: &str, cause| slots.with(|capacity, now| capacity.line_room(plugin, cause, now));
+        let outages = self.shared.outages.clone();
+        let waker = Arc::new(Waker::new(self.store.clone(), self.plugins.clone(), outages, Box::new(room), until));
         let outage = |kind, doing: &str| Outage::reported(self.reports.add_on_demand(kind), doing);
-        let waking = outage("retries", "waking held-back messages");
-        tokio::spawn(waker.clone().run(results.retry.clone(), waking, stopping.clone()).in_current_span());
-        let recovers = until == Until::Stopped && self.store.can_wake();
-        let recovery =
-            recovers.then(|| Arc::new(Recovery::new(self.shared.outages.clone(), self.plugins.clone(), waker.clone())));
-        if let Some(recovery) = recovery.clone() {
-            let (store, woken, stopping) = (self.store.clone(), results.retry.clone(), stopping.clone());
-            let waking = outage("retries", "waking retries");
-            // Shutdown does not wait for it, since it holds no lease.
-            tokio::spawn(async move { recovery.run(&*store, &woken, waking, stopping).await }.in_current_span());
-        }
+        // Shutdown does not wait for it, since it holds no lease.
+        let waking = waker.clone().run(results.retry.clone(), outage("retries", "waking messages"), stopping.clone());
+        tokio::spawn(waking.in_current_span());
         let (leases, until) = (self.leases.clone(), end.clone());
         let renewing = outage("leases", "renewing leases");
         background.spawn(async move { leases.renew_until(renewing, until).await }.in_current_span());
@@ -444,7 +420,6 @@ impl Relay {
             stopping,
             outages: self.shared.outages.clone(),
             waker,
-            recovery,
             max_lapses: self.settings.max_lapses,
             follow_ups: publishing::FollowUpBuffer::new(self.settings.result_buffer),
             threads: tokio::runtime::Handle::current(),

@@ -5,10 +5,10 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use outboxd_base::plugins::pacing::{Pacer, Turn, TurnRequest};
-use outboxd_core::pacing::{Destination, Reply, Ticket};
+use outboxd_base::plugins::pacing::{Caller, Pacer, Turn, TurnRequest};
+use outboxd_core::pacing::Paces;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::sleep_until;
@@ -34,7 +34,6 @@ struct State<M> {
     capacity: Capacity<M>,
     /// Wakes each outbox's delivery loop.
     outboxes: HashMap<OutboxId, Arc<Notify>>,
-    last_outbox: OutboxId,
     /// When the next timer fires.
     timer: Option<Instant>,
 }
@@ -51,8 +50,8 @@ pub struct OutboxSlots<M: Work> {
 pub struct Worker<M: Work> {
     slots: Arc<Slots<M>>,
     pub slot: Slot,
-    /// How long the message was queued or held back.
-    pub waited: Duration,
+    /// Whether the message was queued.
+    pub has_waited: bool,
     has_finished: bool,
 }
 
@@ -63,15 +62,13 @@ pub fn now() -> Instant {
 
 impl<M: Work> Slots<M> {
     pub fn new(capacity: Capacity<M>) -> Arc<Self> {
-        let state = Mutex::new(State { capacity, outboxes: HashMap::new(), last_outbox: 0, timer: None });
+        let state = Mutex::new(State { capacity, outboxes: HashMap::new(), timer: None });
         Arc::new(Slots { state, shared_demand: Notify::new(), shared_room: Notify::new() })
     }
 
     pub fn join(self: &Arc<Self>) -> OutboxSlots<M> {
         let mut state = self.state.lock();
-        state.capacity.join();
-        state.last_outbox += 1;
-        let id = state.last_outbox;
+        let id = state.capacity.join();
         OutboxSlots { all: self.clone(), id, room: state.outboxes.entry(id).or_default().clone() }
     }
 
@@ -112,8 +109,8 @@ impl<M: Work> Slots<M> {
         // Dropping a message can drop its outbox, which takes the lock.
         drop(state);
 
-        for Start { message, slot, waited } in others {
-            message.spawn_worker(Worker { slots: self.clone(), slot, waited, has_finished: false });
+        for Start { message, slot, has_waited } in others {
+            message.spawn_worker(Worker { slots: self.clone(), slot, has_waited, has_finished: false });
         }
         released.into_iter().for_each(M::release);
         if let Some(at) = timer {
@@ -150,13 +147,13 @@ impl<M: Work> Drop for OutboxSlots<M> {
 
 impl<M: Work> Worker<M> {
     /// Finishes a message and returns the plugin's next one, which may be another outbox's.
-    pub fn next(&mut self, finished: Finished<M>) -> Option<M> {
+    pub fn next(&mut self, finished: Finished) -> Option<M> {
         self.has_finished = true;
-        let Start { message, slot, waited } = self.slots.update_as(Some(&self.slot.plugin), |capacity, now| {
+        let Start { message, slot, has_waited } = self.slots.update_as(Some(&self.slot.plugin), |capacity, now| {
             capacity.finish(&self.slot, finished, now);
         })?;
         self.slot = slot;
-        self.waited = waited;
+        self.has_waited = has_waited;
         self.has_finished = false;
         Some(message)
     }
@@ -172,28 +169,15 @@ impl<M: Work> Drop for Worker<M> {
 }
 
 impl<M: Work> Pacer for Slots<M> {
-    fn take_turn(&self, plugin: &str, request: TurnRequest) -> Turn {
-        self.with(|capacity, now| {
-            let (held_back, slots) = capacity.held_back(plugin).expect("a running plugin has an account");
-            held_back.take_turn(request, slots, now)
-        })
+    fn take_turn(self: Arc<Self>, caller: &Caller, request: TurnRequest) -> Turn {
+        let (turn, has_freed_slot) = self.with(|capacity, now| capacity.take_turn(caller, request, now));
+        if has_freed_slot {
+            self.update(|_, _| {});
+        }
+        turn
     }
 
-    fn end(&self, plugin: &str, ticket: Ticket, reply: Reply) {
-        self.with(|capacity, now| {
-            capacity.held_back(plugin).map(|(held_back, _)| held_back.paces.end(ticket, reply, now))
-        });
-    }
-
-    fn slow_down(&self, plugin: &str, ticket: Ticket) {
-        self.with(|capacity, now| {
-            capacity.held_back(plugin).map(|(held_back, _)| held_back.paces.slow_down(ticket, now))
-        });
-    }
-
-    fn accepts_others(&self, plugin: &str, ticket: Ticket, to: Destination) -> bool {
-        self.with(|capacity, now| {
-            capacity.held_back(plugin).is_some_and(|(held_back, _)| held_back.paces.accepts_others(ticket, to, now))
-        })
+    fn with_paces(&self, plugin: &str, change: &mut dyn FnMut(&mut Paces, Instant)) {
+        self.with(|capacity, now| capacity.paces(plugin).map(|paces| change(paces, now)));
     }
 }

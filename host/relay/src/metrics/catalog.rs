@@ -70,7 +70,7 @@ const GROUPS: &[(&str, &[Metric])] = &[
         Metric(Gauge, "outboxd_plugin_concurrency_cause{plugin,cause}",
             "1 for what keeps it from running more: demand, latency, refusals, failures, memory, maximum, plugin-setting or relay-setting"),
         Metric(Gauge, "outboxd_paced_destinations{plugin}", "Destinations that have refused a request in the last 10 seconds, and are paced"),
-        Metric(Counter, "outboxd_held_back_total{plugin}", "Calls that were ended before their first request, to wait for a paced destination"),
+        Metric(Counter, "outboxd_held_back_total{plugin}", "Calls that were ended before their first request, to wait for a paced or slow destination"),
         Metric(Gauge, "outboxd_shared_limit_waiting{plugin,limit,cause}",
             "1 while the plugin's messages wait for a shared limit, which is reached or unavailable"),
         Metric(Gauge, "outboxd_topics_parked{topic}",

@@ -1,8 +1,12 @@
 //! Marks the errors with which a server says "slow down". The released [`SendError`] can't get a variant for them.
 
+use std::borrow::Cow;
+
 use outboxd_core::pacing::Reply;
 
-use crate::message::SendError;
+use crate::mail::Mail;
+use crate::message::{Outgoing, SendError};
+use crate::options::Protocol;
 
 const MARK: &str = "(throttled) ";
 
@@ -23,5 +27,15 @@ impl SendError {
             SendError::Unknown(why) if why.contains(MARK) => Reply::Busy,
             _ => Reply::Other,
         }
+    }
+}
+
+impl Outgoing {
+    /// Returns the part of a broker that is paced with this message. A mail server may defer only one of the recipients.
+    #[doc(hidden)]
+    pub fn paced_as(&self, protocol: Protocol) -> Cow<'_, str> {
+        let mail = (protocol == Protocol::Smtp).then(|| Mail::of(self).ok()).flatten();
+        let recipient = mail.and_then(|mail| Some(mail.recipients.first()?.to_string()));
+        recipient.map_or(Cow::Borrowed(&self.destination), Cow::Owned)
     }
 }

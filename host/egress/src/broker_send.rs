@@ -74,7 +74,7 @@ impl CallEgress {
             return script.brokers.answer(name, message);
         }
         let (broker, started) = (self.broker(name)?, Instant::now());
-        let awaited = self.begin_send(name, &message.destination).await;
+        let awaited = self.begin_send(name, &message.paced_as(broker.options().protocol)).await;
         let sent = broker.send(message).await;
         self.end_send(awaited, std::slice::from_ref(&sent));
         if matches!(sent, Err(SendError::Unavailable(_))) {
@@ -154,7 +154,8 @@ impl CallEgress {
     }
 
     fn end_send(&self, (awaited, turn): (Awaited, Option<RequestId>), sent: &[Result<(), SendError>]) {
-        self.end_turn(turn, reply(sent));
+        let is_one_per_message = self.batch.get().is_some_and(|batch| batch.len() == sent.len());
+        self.end_turn(turn, reply(sent, is_one_per_message));
         let seen =
             [Target::Failed, Target::Answered].into_iter().find(|seen| sent.iter().any(|one| target(one) == *seen));
         awaited.end(seen.unwrap_or_default());
@@ -218,10 +219,14 @@ impl CallEgress {
 }
 
 /// Returns what the results of one request say about the broker's load. It had an effect if any message was stored.
-fn reply(sent: &[Result<(), SendError>]) -> Reply {
+fn reply(sent: &[Result<(), SendError>], is_one_per_message: bool) -> Reply {
     let replies = || sent.iter().map(|one| one.as_ref().map_or_else(SendError::reply, |()| Reply::Accepted));
     match replies().next() {
+        None => Reply::Other,
         Some(first) if replies().all(|reply| reply == first) => first,
+        _ if is_one_per_message && replies().all(|reply| matches!(reply, Reply::Accepted | Reply::Throttled)) => {
+            Reply::PartlyThrottled
+        }
         _ if replies().any(Reply::is_refusal) => Reply::Busy,
         _ => Reply::Other,
     }
@@ -231,6 +236,7 @@ fn reply(sent: &[Result<(), SendError>]) -> Reply {
 fn target(sent: &Result<(), SendError>) -> Target {
     match sent {
         Ok(()) => Target::Answered,
+        Err(error) if error.reply() == Reply::Throttled => Target::Answered,
         Err(SendError::Denied(_) | SendError::Refused(_)) => Target::Unseen,
         Err(SendError::Unavailable(_) | SendError::Unknown(_)) => Target::Failed,
     }

@@ -85,5 +85,5 @@ pub fn raw_status(bytes: &[u8]) -> Option<StatusCode> {
 
 /// The wait that an answer asks for, at a fixed time.
 pub fn retry_after(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
-    Signal::of(status, headers, UNIX_EPOCH).retry_after
+    Signal::of(status, headers, UNIX_EPOCH).0.retry_after
 }

@@ -41,6 +41,7 @@ def parsed(content: bytes) -> dict[str, object]:
 class Handler:
     def __init__(self) -> None:
         self.seen: set[str] = set()
+        self.served: set[object] = set()
 
     def is_first(self, what: str) -> bool:
         is_new = what not in self.seen
@@ -57,10 +58,14 @@ class Handler:
         envelope.mail_from = None if address.startswith("stranger") else address
         return "250 OK" if envelope.mail_from else "550 Not yours"
 
-    async def handle_RCPT(self, _server: SMTP, _session: Session, envelope: Envelope, address: str, _: object) -> str:
+    async def handle_RCPT(self, _server: SMTP, session: Session, envelope: Envelope, address: str, _: object) -> str:
         user = address.split("@")[0]
         if user == "greylisted" and self.is_first(user):
             return "450 4.2.0 Try again later"
+        if user.startswith("throttled") and self.is_first(user):
+            return "451 4.7.1 Not so fast"
+        if user == "rationed" and session.peer in self.served:
+            return "452 4.3.1 No more in this session"
         if user not in REJECTED:
             envelope.rcpt_tos.append(address)
         return REJECTED.get(user, "250 OK")
@@ -71,6 +76,7 @@ class Handler:
             return "554 5.6.0 Invalid header"
         if b"Subject: limit" in content and self.is_first("limit"):
             return "554 Message rejected: Sending paused for this account."
+        self.served.add(session.peer)
         report(sender=envelope.mail_from, to=envelope.rcpt_tos, peer=session.peer, **parsed(content))
         if b"Subject: cut" in content and self.is_first("cut") and server.transport:
             server.transport.close()

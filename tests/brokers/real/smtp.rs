@@ -187,6 +187,24 @@ fn a_partly_rejected_email_goes_to_nobody_unless_that_is_allowed() {
 }
 
 #[test]
+fn a_connection_is_kept_after_a_deferral_unless_its_session_is_spent() {
+    let post = Post::start("pipelining=on");
+    let _relay = post.stage.relay();
+    let peer = |to: Value| {
+        let (_, email) = post.deliver(json!({"to": to, "text": ""}));
+        assert_eq!(email["to"], to);
+        email["peer"].to_string()
+    };
+
+    let peers =
+        [json!(["ada@a.test"]), json!(["throttled@a.test", "bob@a.test"]), json!(["greylisted@a.test"])].map(peer);
+
+    let kept = BTreeSet::from(peers);
+    assert_eq!(kept.len(), 1);
+    assert!(!kept.contains(&peer(json!(["rationed@a.test"]))));
+}
+
+#[test]
 fn an_unconfirmed_email_is_retried_with_the_same_message_id() {
     let post = Post::start("");
     post.stage.manifest(&format!("{MANIFEST}{FROM}").replace("'60s'", "'4s'"));

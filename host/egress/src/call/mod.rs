@@ -15,6 +15,7 @@ pub(crate) mod idempotency;
 pub(crate) mod last_response;
 pub(crate) mod limits;
 mod pacing;
+mod quota;
 pub(crate) mod recorder;
 pub(crate) mod request_record;
 mod send_record;

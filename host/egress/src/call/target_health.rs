@@ -6,9 +6,11 @@ use std::time::{Duration, SystemTime};
 use http::header::{HeaderMap, RETRY_AFTER};
 use http::{HeaderValue, StatusCode};
 use outboxd_core::Target;
+use outboxd_core::pacing::Reply;
 use parking_lot::Mutex;
 
 use super::error::EgressError;
+use super::quota;
 
 /// What one response says about the health of its target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -19,16 +21,22 @@ pub(crate) struct Signal {
 }
 
 impl Signal {
-    /// Ignores `Retry-After` on a success, which is never retried.
-    pub(crate) fn of(status: StatusCode, headers: &HeaderMap, now: SystemTime) -> Self {
+    /// Also returns what the response says about the load. Ignores `Retry-After` on a success, which is never retried.
+    pub(crate) fn of(status: StatusCode, headers: &HeaderMap, now: SystemTime) -> (Signal, Reply) {
+        if status.is_success() {
+            return (Target::Answered.into(), Reply::Accepted);
+        }
         let asked = headers.get_all(RETRY_AFTER).iter().find_map(|value| wait(value, now));
-        let may_ask = matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE);
-        let target = match asked.filter(|_| may_ask) {
+        let used_up = quota::used_up(headers, now);
+        let reply = Reply::of_http(status.as_u16(), asked.is_some() || used_up.is_some());
+        let is_throttled = reply == Reply::Throttled;
+        let retry_after = asked.or(used_up.filter(|_| is_throttled).and_then(|used_up| used_up.resets_in));
+        let target = match retry_after.filter(|_| is_throttled) {
             Some(time) => Target::AsksForRest(time),
             None if status.is_server_error() => Target::Failed,
             None => Target::Answered,
         };
-        Signal { target, retry_after: asked.filter(|_| !status.is_success()) }
+        (Signal { target, retry_after }, reply)
     }
 }
 
@@ -173,7 +181,7 @@ mod tests {
     fn signal(status: u16, retry_after: &str) -> Signal {
         let mut headers = HeaderMap::new();
         headers.insert(RETRY_AFTER, retry_after.parse().unwrap());
-        Signal::of(StatusCode::from_u16(status).unwrap(), &headers, SystemTime::UNIX_EPOCH)
+        Signal::of(StatusCode::from_u16(status).unwrap(), &headers, SystemTime::UNIX_EPOCH).0
     }
 
     fn seen(status: u16, retry_after: &str) -> Target {
@@ -197,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_asks_for_rest_with_429_and_503_and_in_no_other_way() {
+    fn only_a_throttling_response_pauses_a_key() {
         assert_eq!(seen(429, "7"), Target::AsksForRest(Duration::from_secs(7)));
         assert_eq!(seen(429, "2.5"), Target::AsksForRest(Duration::from_millis(2500)));
         assert_eq!(seen(503, "Thu, 01 Jan 1970 00:01:00 GMT"), Target::AsksForRest(Duration::from_secs(60)));
@@ -205,6 +213,20 @@ mod tests {
             (seen(200, "7"), seen(404, "7"), seen(500, "7")),
             (Target::Answered, Target::Answered, Target::Failed)
         );
+    }
+
+    #[test]
+    fn the_reset_of_a_used_up_quota_counts_like_retry_after_if_the_status_can_mean_throttling() {
+        let mut headers = HeaderMap::new();
+        headers.insert("x-ratelimit-remaining", 0.into());
+        headers.insert("x-ratelimit-reset", 30.into());
+        let read = |status| Signal::of(status, &headers, SystemTime::UNIX_EPOCH);
+        let wait = Duration::from_secs(30);
+
+        let throttled = Signal { target: Target::AsksForRest(wait), retry_after: Some(wait) };
+        assert_eq!(read(StatusCode::FORBIDDEN), (throttled, Reply::Throttled));
+        assert_eq!(read(StatusCode::NOT_FOUND), (Target::Answered.into(), Reply::Other));
+        assert_eq!(read(StatusCode::OK), (Target::Answered.into(), Reply::Accepted));
     }
 
     #[test]

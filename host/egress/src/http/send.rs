@@ -270,8 +270,8 @@ impl CallEgress {
                 if let Some(ToEndpoint(endpoint)) = &endpoint {
                     *endpoint.contact.lock() = Contact::Status(status);
                 }
-                let signal = Signal::of(response.status(), response.headers(), SystemTime::now());
-                self.end_turn(turn, Reply::of_http(status, signal.retry_after.is_some()));
+                let (signal, reply) = Signal::of(response.status(), response.headers(), SystemTime::now());
+                self.end_turn(turn, reply);
                 let is_invalid = matches!(status, 400 | 413 | 415 | 422) && !method.is_safe();
                 self.rejected.fetch_add(is_invalid.into(), Ordering::Relaxed);
                 awaited.end(signal);

@@ -48,9 +48,21 @@ pub fn verdict(answer: &Answer, on_4xx: On4xx, now: SystemTime) -> Verdict {
             None => Verdict::Retry { reason, after_ms: None },
             after_ms => Verdict::Throttled { reason, after_ms },
         },
+        // GitHub throttles this way. The host reads the quota's reset, and pauses the key.
+        403 if asks_to_wait(answer, now) => Verdict::Retry { reason, after_ms: asked_wait_ms(answer, now) },
         400..=499 if on_4xx == On4xx::Cancel => Verdict::Cancel(reason),
         _ => Verdict::Retry { reason, after_ms: asked_wait_ms(answer, now) },
     }
+}
+
+/// Whether the response has `Retry-After`, or says that no quota remains.
+fn asks_to_wait(answer: &Answer, now: SystemTime) -> bool {
+    let is_used_up = |(name, value): &(String, String)| match &*name.to_ascii_lowercase() {
+        "x-ratelimit-remaining" | "x-rate-limit-remaining" | "ratelimit-remaining" => value.trim().parse() == Ok(0.0),
+        "ratelimit" => value.split([',', ';']).any(|parameter| parameter.trim() == "r=0"),
+        _ => false,
+    };
+    asked_wait_ms(answer, now).is_some() || answer.headers.iter().any(is_used_up)
 }
 
 /// The first `Retry-After` that makes sense.
@@ -144,6 +156,18 @@ mod tests {
             assert_eq!(verdict(&asks, On4xx::Cancel, SystemTime::UNIX_EPOCH), throttled);
             assert!(is_retry(&answer(status)), "{status}");
         }
+    }
+
+    #[test]
+    fn a_403_that_throttles_is_never_cancelled() {
+        let is_cancelled = |name: &str, value: &str| {
+            let answer = Answer { status: 403, headers: &[(name.into(), value.into())], body: b"" };
+            is_cancel(&verdict(&answer, On4xx::Cancel, SystemTime::UNIX_EPOCH))
+        };
+
+        assert!(!is_cancelled("Retry-After", "3") && !is_cancelled("X-RateLimit-Remaining", "0"));
+        assert!(!is_cancelled("ratelimit", "\"hour\";r=0;t=9"));
+        assert!(is_cancelled("X-RateLimit-Remaining", "7"));
     }
 
     #[test]

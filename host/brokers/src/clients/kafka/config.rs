@@ -60,6 +60,8 @@ fn properties(route: &Route) -> Result<ClientConfig, SendError> {
         .set("request.timeout.ms", &socket_timeout_ms)
         .set("reconnect.backoff.max.ms", "1000")
         .set("enable.metrics.push", "false")
+        // Only the statistics have the throttle time.
+        .set("statistics.interval.ms", "500")
         .set("message.max.bytes", (options.message_bytes_max + ENVELOPE_BYTES).to_string())
         .set("message.timeout.ms", message_timeout.as_millis().to_string())
         // `topics.rs` asks for a missing topic, and waits for it.

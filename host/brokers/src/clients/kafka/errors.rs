@@ -1,7 +1,11 @@
 //! Turns librdkafka's errors into text for an operator. Its own wording names internal states, and settings that
 //! outboxd does not have. Pure.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use rdkafka::error::RDKafkaErrorCode as Code;
+use serde::Deserialize;
 
 use crate::message::SendError;
 use crate::rejections::LOGIN_REFUSED;
@@ -50,6 +54,25 @@ pub(super) fn is_silence(facility: &str, line: &str) -> bool {
     }
 }
 
+/// Returns the longest throttle time of any broker since the client's last statistics.
+pub(super) fn throttle_time(statistics: &[u8]) -> Option<Duration> {
+    #[derive(Deserialize)]
+    struct Statistics {
+        brokers: BTreeMap<String, Broker>,
+    }
+    #[derive(Deserialize)]
+    struct Broker {
+        throttle: Milliseconds,
+    }
+    #[derive(Deserialize)]
+    struct Milliseconds {
+        max: u64,
+    }
+    let statistics: Statistics = serde_json::from_slice(statistics).ok()?;
+    let longest = statistics.brokers.values().map(|broker| broker.throttle.max).max()?;
+    (longest > 0).then(|| Duration::from_millis(longest))
+}
+
 fn explain(reason: &str, state: &str) -> String {
     let has = |words: &str| reason.to_lowercase().contains(words);
     let last_part = || reason.rsplit(": ").next().unwrap_or(reason).to_lowercase();
@@ -81,6 +104,18 @@ fn explain(reason: &str, state: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_broker_with_a_throttle_time_is_enough() {
+        let statistics = |max| {
+            format!(r#"{{"brokers": {{"a": {{"throttle": {{"max": 0}}}}, "b": {{"throttle": {{"max": {max}}}}}}}}}"#)
+        };
+
+        assert_eq!(
+            [0, 850].map(|max| throttle_time(statistics(max).as_bytes())),
+            [None, Some(Duration::from_millis(850))]
+        );
+    }
 
     #[test]
     fn a_code_is_described_without_its_constant() {

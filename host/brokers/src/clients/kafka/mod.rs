@@ -13,6 +13,7 @@ mod partitions;
 mod producer;
 mod tokens;
 mod topics;
+mod window;
 
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ use self::config::Config;
 use self::partitions::{Partitions, Plan, Replicas};
 use self::producer::{Failure, Producer};
 use self::topics::TopicRequests;
+use self::window::{Entry, Throttle, Window};
 use crate::connection::{Connection, LATE_WRITE_MAX};
 use crate::kafka_record::Record;
 use crate::message::{Outgoing, SendError};
@@ -50,6 +52,7 @@ pub(super) struct Kafka {
     partitions: Mutex<Partitions>,
     /// One send at a time may wait for a failing partition.
     probe: Semaphore,
+    window: Window,
 }
 
 pub(super) async fn connect(route: &Route) -> Result<Kafka, SendError> {
@@ -65,6 +68,7 @@ pub(super) async fn connect(route: &Route) -> Result<Kafka, SendError> {
         failing_since: Mutex::default(),
         partitions: Mutex::default(),
         probe: Semaphore::new(1),
+        window: Window::new(),
     };
     kafka.reach(addresses).await?;
     Ok(kafka)
@@ -169,6 +173,12 @@ fn replicas(topic: &MetadataTopic) -> Vec<Replicas> {
 impl Connection for Kafka {
     async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
         let record = Record::of(message)?;
+        let bytes = message.body().len();
+        let entry = self.window.enter(bytes, self.route.options.timeout / 5, || self.batching.throttle()).await;
+        if matches!(entry, Entry::Throttled) {
+            let why = "Kafka is throttling this client; it has exceeded its quota";
+            return Err(SendError::Unavailable(why.into()).throttled_if(true));
+        }
         let mut sent = self.send_by(&self.batching, &record).await;
         // Kafka refuses a whole batch for one record, or for its total size. A message is judged only alone.
         if matches!(sent, Err(SendError::Refused(_))) {
@@ -179,6 +189,8 @@ impl Connection for Kafka {
             self.note_failure();
         }
         sent?;
+        drop(entry);
+        self.window.note_acknowledged(bytes);
         *self.failing_since.lock() = None;
         let mut known = self.known_topic.lock();
         if known.as_ref() != Some(&message.destination) {
@@ -188,6 +200,10 @@ impl Connection for Kafka {
     }
 
     async fn check(&self) -> Result<(), SendError> {
+        // The request would wait behind the throttled ones, which are a sign of life too.
+        if self.batching.throttle().is_some_and(Throttle::is_recent) {
+            return Ok(());
+        }
         // Ends before the caller's limit, so that the error has its reason.
         let checked = self.check_servers(self.route.response_limit() * 9 / 10).await;
         checked.or_else(|error| self.check_token().and(Err(error)))

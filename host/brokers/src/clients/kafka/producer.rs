@@ -15,8 +15,9 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use super::config::Config;
-use super::errors::{NO_RESPONSE, connection_error, describe, is_silence, logged_error};
+use super::errors::{NO_RESPONSE, connection_error, describe, is_silence, logged_error, throttle_time};
 use super::tokens::Tokens;
+use super::window::Throttle;
 use crate::kafka_record::Record;
 use crate::message::SendError;
 use crate::options::Protocol;
@@ -52,6 +53,7 @@ struct Trouble {
     all_down: bool,
     /// The last time that a request or a handshake got no response.
     silent_at: Option<Instant>,
+    throttle: Option<Throttle>,
 }
 
 impl Trouble {
@@ -118,6 +120,10 @@ impl Producer {
         self.trouble.borrow().silent_at.is_some_and(|at| at > instant)
     }
 
+    pub(super) fn throttle(&self) -> Option<Throttle> {
+        self.trouble.borrow().throttle
+    }
+
     fn judge(&self, error: &KafkaError, partition: i32) -> Failure {
         let Some(code) = error.rdkafka_error_code() else {
             return Failure::Other(SendError::Unknown(error.to_string()));
@@ -130,7 +136,7 @@ impl Producer {
             Code::UnknownTopic | Code::UnknownTopicOrPartition | Code::UnknownPartition => {
                 return Failure::MissingTopic;
             }
-            Code::TopicAuthorizationFailed | Code::ClusterAuthorizationFailed | Code::PolicyViolation => {
+            Code::TopicAuthorizationFailed | Code::ClusterAuthorizationFailed => {
                 SendError::Denied(format!("{why}; allow the relay's user to write"))
             }
             Code::MessageSizeTooLarge
@@ -139,7 +145,10 @@ impl Producer {
             | Code::InvalidDifferentRecord => SendError::Refused(why),
             // The name has passed our own check, so the topic is internal or collides with another.
             Code::InvalidTopic => SendError::Denied(format!("{why}; choose another topic")),
-            Code::QueueFull => SendError::Unavailable(why).throttled_if(true),
+            // Azure Event Hubs throttles with a policy violation.
+            Code::QueueFull | Code::ThrottlingQuotaExceeded | Code::PolicyViolation => {
+                SendError::Unavailable(why).throttled_if(true)
+            }
             Code::MessageTimedOut | Code::OperationTimedOut | Code::TimedOutQueue => {
                 // librdkafka retries after the responses that would name these causes, and reports only the timeout.
                 let advice = "check that the partition has a leader, and as many replicas as min.insync.replicas";
@@ -232,6 +241,12 @@ impl ClientContext for Listener {
                 trouble.silent_at = Some(Instant::now());
             }
         });
+    }
+
+    fn stats_raw(&self, json: &[u8]) {
+        if let Some(time) = throttle_time(json) {
+            self.trouble.send_modify(|trouble| trouble.throttle = Some(Throttle { at: Instant::now(), time }));
+        }
     }
 
     fn error(&self, error: KafkaError, reason: &str) {

@@ -49,6 +49,8 @@ pub(super) struct Ready {
     pub(super) supports_utf8: bool,
     pub(super) supports_pipelining: bool,
     pub(super) emails_sent: usize,
+    /// The server deferred its last email.
+    pub(super) was_deferred: bool,
 }
 
 pub(super) async fn open(route: &Route, last_login: &LastLogin) -> Result<Ready, SendError> {
@@ -58,7 +60,13 @@ pub(super) async fn open(route: &Route, last_login: &LastLogin) -> Result<Ready,
     let logged_in = route.limited(last_login.admit(log_in(route, &mut wire, &extensions, token.as_ref()))).await;
     logged_in.inspect_err(|error| route.note_login_error(error, token.as_ref()))?;
     let supports = |keyword| extensions.extension(keyword).is_some();
-    Ok(Ready { wire, supports_utf8: supports("SMTPUTF8"), supports_pipelining: supports("PIPELINING"), emails_sent: 0 })
+    Ok(Ready {
+        wire,
+        supports_utf8: supports("SMTPUTF8"),
+        supports_pipelining: supports("PIPELINING"),
+        emails_sent: 0,
+        was_deferred: false,
+    })
 }
 
 /// Returns the connection, encrypted unless TLS is turned off, and the server's reply to EHLO.

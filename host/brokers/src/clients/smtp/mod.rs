@@ -12,15 +12,18 @@ mod recipients;
 mod reply;
 mod wire;
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use lettre::Address;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use self::handshake::{LastLogin, Ready, broken, open};
 use self::pool::{Pool, Taken, close};
 use self::recipients::Recipients;
-use self::reply::Step;
+use self::reply::{CLOSING, Step};
 use self::wire::describe;
 use crate::connection::Connection;
 use crate::mail::Mail;
@@ -29,15 +32,24 @@ use crate::route::Route;
 
 /// Exim accepts further emails on a connection, but by default holds them until its next queue run.
 const EXIM_EMAILS_MAX: usize = 10;
+/// For this long after a new connection was deferred, a deferral is not put down to an old session.
+const THROTTLED_FOR: Duration = Duration::from_secs(10);
+const RESET_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Smtp {
     route: Route,
     pool: Pool,
+    /// When the server last deferred the sender on a new connection.
+    throttled_at: Mutex<Option<Instant>>,
 }
 
 pub(super) async fn connect(route: &Route) -> Result<Smtp, SendError> {
     let first = open(route, &LastLogin::default()).await?;
-    Ok(Smtp { route: route.clone(), pool: Pool::new(first, route.options.smtp.connections) })
+    Ok(Smtp {
+        route: route.clone(),
+        pool: Pool::new(first, route.options.smtp.connections),
+        throttled_at: Mutex::default(),
+    })
 }
 
 impl Smtp {
@@ -63,10 +75,15 @@ impl Smtp {
                 Ok(Err(error)) => broken(error),
                 Err(_) => SendError::Unavailable("the server does not respond".into()),
             };
-            close(taken.connection);
-            if !taken.is_reused {
-                return Err(error);
+            let is_deferred = error.reply().is_refusal();
+            if is_deferred && !taken.is_reused {
+                *self.throttled_at.lock() = Some(Instant::now());
             }
+            let is_throttled = self.throttled_at.lock().is_some_and(|at| at.elapsed() < THROTTLED_FOR);
+            if !taken.is_reused || (is_deferred && is_throttled) {
+                return Err(self.fail(taken, error).await);
+            }
+            close(taken.connection);
             // Servers end sessions that are idle, old or have sent many emails, with any kind of reply or with none.
             self.pool.close_idle();
             slot = taken.slot;
@@ -78,12 +95,26 @@ impl Smtp {
         let mut taken = self.begin(mail).await?;
         match announce(&mut taken.connection, &mail.recipients, self.route.options.smtp.partial_delivery).await {
             Ok(skipped) => Ok((taken, skipped)),
-            Err(error) => {
-                // Servers count the errors of a session against it, so it is not reset and reused.
-                close(taken.connection);
-                Err(error)
-            }
+            Err(error) => Err(self.fail(taken, error).await),
         }
+    }
+
+    /// Keeps the connection after a deferral, since each new one is a login. Servers count rejections against a session, so any
+    /// other error ends it.
+    async fn fail(&self, mut taken: Taken<'_>, error: SendError) -> SendError {
+        let Ready { wire, emails_sent, was_deferred, .. } = &mut taken.connection;
+        // Some servers defer every email once a session has had its share.
+        let may_be_spent = std::mem::replace(was_deferred, true) && *emails_sent > 0;
+        let is_deferred =
+            matches!(error, SendError::Unavailable(_)) && wire.last_code.is_some_and(|code| code != CLOSING);
+        match is_deferred
+            && !may_be_spent
+            && matches!(timeout(RESET_WITHIN, wire.command("RSET")).await, Ok(Ok(reply)) if reply.is_success())
+        {
+            true => self.pool.put_back(taken),
+            false => close(taken.connection),
+        }
+        error
     }
 }
 
@@ -97,9 +128,13 @@ async fn announce(connection: &mut Ready, recipients: &[Address], may_skip: bool
     for batch in recipients.chunks(batch_size) {
         let commands: Vec<String> = batch.iter().map(|recipient| format!("RCPT TO:<{recipient}>\r\n")).collect();
         wire.write(commands.concat().as_bytes()).await.map_err(broken)?;
+        // All replies are read, or the connection could not be used again.
+        let mut added = Ok(());
         for recipient in batch {
-            replies.add(recipient, &wire.reply().await.map_err(broken)?)?;
+            let reply = wire.reply().await.map_err(|error| added.clone().err().unwrap_or_else(|| broken(error)))?;
+            added = added.and_then(|()| replies.add(recipient, &reply));
         }
+        added?;
     }
     let skipped = replies.conclude()?;
     match wire.command("DATA").await.map_err(broken)? {
@@ -121,10 +156,10 @@ impl Connection for Smtp {
         let reply =
             reply.map_err(|error| SendError::Unknown(format!("{} before it confirmed the email", describe(&error))))?;
         if !reply.is_success() {
-            close(taken.connection);
-            return Err(reply.error(Step::Content, "the email"));
+            return Err(self.fail(taken, reply.error(Step::Content, "the email")).await);
         }
         taken.connection.emails_sent += 1;
+        taken.connection.was_deferred = false;
         if reply.is_exims_confirmation() && taken.connection.emails_sent >= EXIM_EMAILS_MAX {
             close(taken.connection);
         } else {

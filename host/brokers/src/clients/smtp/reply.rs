@@ -6,6 +6,9 @@ use outboxd_core::safe_text;
 
 use crate::message::SendError;
 
+/// The server closes the connection after this reply.
+pub(super) const CLOSING: u16 = 421;
+
 #[derive(Debug)]
 pub(super) struct Reply {
     pub(super) code: u16,
@@ -44,34 +47,32 @@ impl Reply {
         match self.code {
             500.. if self.blames_the_email(step) => SendError::Refused(format!("the server rejected {what}: {self}")),
             500.. => SendError::Denied(format!("the server rejected {what}: {self}")),
-            _ => {
-                SendError::Unavailable(format!("the server deferred {what}: {self}")).throttled_if(self.is_throttling())
-            }
+            _ => SendError::Unavailable(format!("the server deferred {what}: {self}"))
+                .throttled_if(self.is_throttling(step)),
         }
     }
 
-    /// No code means only that, and greylisting or a full mailbox must not slow other emails. So the words decide.
-    fn is_throttling(&self) -> bool {
+    /// Any 4xx means "try later", so it is throttling unless it is about one email (RFC 3463). Greylisting often has the same
+    /// code as a rate limit. If its words don't give it away, it slows only the emails that share its recipient's pace.
+    fn is_throttling(&self, step: Step) -> bool {
         let text = self.lines.join(" ").to_ascii_lowercase();
-        let phrases = [
-            "throttl",
-            "rate limit",
-            "ratelimit",
-            "rate exceeded",
-            "too many messages",
-            "too much mail",
-            "4.7.28",
-            "4.7.500",
-        ];
-        phrases.iter().any(|phrase| text.contains(phrase))
+        let is_greylisting = text.contains("greylist") || text.contains("graylist");
+        // The recipient's address or mailbox, the number of recipients, and the format.
+        let is_about_the_email = matches!(self.enhanced_code("4."), Some(("1" | "2" | "6", _) | ("5", "3")));
+        let is_about_the_session = step == Step::Session || self.code == CLOSING;
+        self.code >= 400 && (is_about_the_session || !(is_greylisting || is_about_the_email))
+    }
+
+    /// Returns the subject and the detail of an enhanced status code of this class.
+    fn enhanced_code(&self, class: &str) -> Option<(&str, &str)> {
+        self.lines.first()?.split([' ', ':']).next()?.strip_prefix(class)?.split_once('.')
     }
 
     /// Servers also report a missing login, a forbidden sender or an account's limit after a recipient or the content,
     /// in any words. Taking that for the email's fault would dead-letter every email, so only codes that have no other
     /// meaning count (RFC 3463).
     fn blames_the_email(&self, step: Step) -> bool {
-        let first_word = self.lines.first().and_then(|line| line.split([' ', ':']).next());
-        match (step, first_word.and_then(|word| word.strip_prefix("5.")?.split_once('.'))) {
+        match (step, self.enhanced_code("5.")) {
             (Step::Session, _) => false,
             // The recipient's address, the size, and the format.
             (_, Some(("1", "1" | "2" | "3" | "6" | "10") | ("2", "3") | ("3", "4") | ("6", _))) => true,
@@ -94,6 +95,26 @@ impl fmt::Display for Reply {
 mod tests {
     use super::Step::{Content, Recipient, Session};
     use super::*;
+
+    #[test]
+    fn a_deferral_is_throttling_unless_it_is_about_one_email() {
+        for (step, code, text, expected) in [
+            (Session, 421, "4.4.2 Message submission rate exceeded", true),
+            (Session, 432, "4.3.2 Concurrent connections limit exceeded", true),
+            (Content, 454, "Throttling failure", true),
+            (Content, 421, "4.2.0 Closing", true),
+            (Recipient, 451, "4.7.500 Server busy", true),
+            (Recipient, 451, "Zu viele Nachrichten", true),
+            (Recipient, 451, "4.7.1 Greylisted", false),
+            (Recipient, 450, "4.2.0 Try again later", false),
+            (Recipient, 450, "4.1.2 Domain not found", false),
+            (Recipient, 452, "4.5.3 Too many recipients", false),
+            (Content, 250, "OK", false),
+        ] {
+            let error = Reply { code, lines: vec![text.into()] }.error(step, "it");
+            assert_eq!(error.reply().is_refusal(), expected, "{code} {text}");
+        }
+    }
 
     #[test]
     fn only_a_code_that_blames_a_recipient_or_the_content_is_final() {

@@ -17,18 +17,23 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-pub(super) struct Wire(BufReader<Box<dyn Stream>>);
+pub(super) struct Wire {
+    stream: BufReader<Box<dyn Stream>>,
+    /// The code of the reply to the last write, once that has been read.
+    pub(super) last_code: Option<u16>,
+}
 
 impl Wire {
     pub(super) fn new(tcp: TcpStream) -> Wire {
-        Wire(BufReader::new(Box::new(tcp)))
+        Wire { stream: BufReader::new(Box::new(tcp)), last_code: None }
     }
 
     /// Starts TLS. Bytes that were read ahead are dropped: anyone on the network could have sent them, and they would
     /// pass for the server's replies (RFC 3207, section 4.2).
     pub(super) async fn encrypted(self, tls: &TlsConnector, host: &str) -> io::Result<Wire> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        Ok(Wire(BufReader::new(Box::new(tls.connect(name, self.0.into_inner()).await?))))
+        let encrypted = tls.connect(name, self.stream.into_inner()).await?;
+        Ok(Wire { stream: BufReader::new(Box::new(encrypted)), last_code: None })
     }
 
     /// Sends a line, which must not contain a line break, and reads its reply.
@@ -49,18 +54,20 @@ impl Wire {
     }
 
     pub(super) async fn reply(&mut self) -> io::Result<Reply> {
-        read_reply(&mut self.0).await
+        self.last_code = None;
+        read_reply(&mut self.stream).await.inspect(|reply| self.last_code = Some(reply.code))
     }
 
     /// Ends the session, and abandons an email whose content has not been sent.
     pub(super) async fn quit(mut self) {
         self.command("QUIT").await.ok();
-        self.0.shutdown().await.ok();
+        self.stream.shutdown().await.ok();
     }
 
     pub(super) async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.0.write_all(bytes).await?;
-        self.0.flush().await
+        self.last_code = None;
+        self.stream.write_all(bytes).await?;
+        self.stream.flush().await
     }
 }
 

@@ -1,0 +1,89 @@
+//! Reads the headers with which an API says that its quota is used up.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use http::header::{DATE, HeaderMap};
+
+/// Each of these is followed by `remaining` and `reset`.
+const PREFIXES: [&str; 3] = ["x-ratelimit-", "x-rate-limit-", "ratelimit-"];
+/// A reset of at least this many seconds is a Unix time, and a thousand times as much is one in milliseconds.
+const UNIX_TIME_MIN: f64 = 1e9;
+
+/// No quota remains.
+#[derive(Debug, PartialEq)]
+pub(super) struct UsedUp {
+    pub(super) resets_in: Option<Duration>,
+}
+
+pub(super) fn used_up(headers: &HeaderMap, now: SystemTime) -> Option<UsedUp> {
+    let header = |name: &str| Some(headers.get(name)?.to_str().ok()?.trim());
+    // The server's clock may differ from ours.
+    let now = header(DATE.as_str()).and_then(|date| httpdate::parse_http_date(date).ok()).unwrap_or(now);
+    let prefix = PREFIXES.iter().find(|prefix| header(&format!("{prefix}remaining")).is_some_and(is_zero));
+    let reset = match prefix {
+        Some(prefix) => header(&format!("{prefix}reset")),
+        // The IETF's draft lists policies, as in `"hour";r=0;t=30, "day";r=9;t=800`.
+        None => {
+            let policy = header("ratelimit")?.split(',').find(|policy| parameter(policy, "r=").is_some_and(is_zero))?;
+            parameter(policy, "t=")
+        }
+    };
+    Some(UsedUp { resets_in: reset.and_then(|reset| time_until(reset, now)).filter(|time| !time.is_zero()) })
+}
+
+fn is_zero(count: &str) -> bool {
+    count.parse() == Ok(0.0)
+}
+
+fn parameter<'a>(policy: &'a str, name: &str) -> Option<&'a str> {
+    policy.split(';').find_map(|parameter| parameter.trim().strip_prefix(name))
+}
+
+fn time_until(reset: &str, now: SystemTime) -> Option<Duration> {
+    let at = match reset.parse::<f64>() {
+        Ok(seconds) if seconds < UNIX_TIME_MIN => return Duration::try_from_secs_f64(seconds).ok(),
+        Ok(time) => {
+            let seconds = if time < 1000.0 * UNIX_TIME_MIN { time } else { time / 1000.0 };
+            UNIX_EPOCH.checked_add(Duration::try_from_secs_f64(seconds).ok()?)?
+        }
+        Err(_) => httpdate::parse_http_date(reset).ok().or_else(|| humantime::parse_rfc3339(reset).ok())?,
+    };
+    at.duration_since(now).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the seconds until the reset, or 0 if that is unknown. Our clock reads 1,700,000,000.
+    fn resets_in(headers: &[(&'static str, &'static str)]) -> Option<u64> {
+        let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
+        let used_up = used_up(&headers, UNIX_EPOCH + Duration::from_secs(1_700_000_000))?;
+        Some(used_up.resets_in.map_or(0, |time| time.as_secs()))
+    }
+
+    #[test]
+    fn a_reset_is_a_delay_a_unix_time_or_a_date() {
+        for reset in
+            ["30", "30.5", "1700000030", "1700000030000", "Tue, 14 Nov 2023 22:13:50 GMT", "2023-11-14T22:13:50Z"]
+        {
+            assert_eq!(resets_in(&[("x-ratelimit-remaining", "0"), ("x-ratelimit-reset", reset)]), Some(30), "{reset}");
+        }
+        assert_eq!(resets_in(&[("ratelimit", r#""day";r=9;t=800, "hour";r=0;t=30"#)]), Some(30));
+    }
+
+    #[test]
+    fn a_unix_time_counts_from_the_date_of_the_response() {
+        let date = ("date", "Tue, 14 Nov 2023 22:13:40 GMT");
+
+        assert_eq!(resets_in(&[date, ("x-rate-limit-remaining", "0"), ("x-rate-limit-reset", "1700000030")]), Some(10));
+    }
+
+    #[test]
+    fn a_reset_counts_only_if_it_makes_sense_and_no_quota_remains() {
+        assert_eq!(resets_in(&[("ratelimit-remaining", "3"), ("ratelimit-reset", "30")]), None);
+        for reset in ["", "soon", "-1", "NaN", "inf", "1e300", "1600000000"] {
+            assert_eq!(resets_in(&[("ratelimit-remaining", "0"), ("ratelimit-reset", reset)]), Some(0), "{reset}");
+        }
+    }
+}

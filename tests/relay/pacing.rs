@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use outboxd_test_support::http::wait_until;
 use outboxd_test_support::receiver::{Answer, Receiver};
-use outboxd_test_support::stage::Stage;
+use outboxd_test_support::stage::{PATIENCE, Stage};
 use parking_lot::Mutex;
 
 const MESSAGES: usize = 120;
@@ -37,7 +37,7 @@ fn a_backlog_is_paced_and_a_handler_cannot_catch_being_held_back() {
     });
     let url = receiver.url("");
     let manifest = format!(
-        "limits.pacing = true\nretry = {{ max_attempts = 5, base = '100ms', max = '1s' }}\ngrants.hosts = [{url:?}]\nsettings.url = {url:?}"
+        "retry = {{ max_attempts = 5, base = '100ms', max = '1s' }}\ngrants.hosts = [{url:?}]\nsettings.url = {url:?}"
     );
     fs::write(stage.plugins().join("orders.toml"), manifest).unwrap();
     fs::write(stage.plugins().join("orders.js"), CATCHES).unwrap();
@@ -49,6 +49,48 @@ fn a_backlog_is_paced_and_a_handler_cannot_catch_being_held_back() {
 
     assert_eq!(accepted.lock().len(), MESSAGES);
     assert!(receiver.count() < 3 * MESSAGES, "{} requests", receiver.count());
+}
+
+#[test]
+fn a_host_that_hangs_takes_no_slots_from_another() {
+    let stage = Stage::any();
+    let [slow, quick] = [Receiver::start(), Receiver::start()];
+    slow.answer(|_| Answer::status(200).after(10 * PATIENCE));
+    let hosts = [slow.url(""), quick.url("")];
+    let handler = "import { jsonOf } from 'outboxd';
+        export async function handle(message) {
+          if (!(await fetch(jsonOf(message), { method: 'POST' })).ok) throw new Error('refused');
+        }";
+    fs::write(stage.plugins().join("orders.toml"), format!("grants.hosts = {hosts:?}\nlimits.deadline = '10m'"))
+        .unwrap();
+    fs::write(stage.plugins().join("orders.js"), handler).unwrap();
+    stage.publish_lines("orders", &vec![format!("{:?}", hosts[0]); 60]);
+    let _relay = stage.relay();
+
+    stage.wait_until(&stage.publish("orders", &format!("{:?}", hosts[1])), "delivered");
+
+    assert_eq!(slow.count(), 16);
+}
+
+#[test]
+fn a_403_without_quota_is_retried_at_the_reset_even_if_4xx_cancels() {
+    let stage = Stage::any();
+    let receiver = Receiver::start();
+    let first = Mutex::new(None);
+    receiver.answer(move |request| match request.at - *first.lock().get_or_insert(request.at) {
+        waited if waited >= Duration::from_secs(2) => Answer::status(200),
+        _ => Answer::status(403).header("x-ratelimit-remaining", "0").header("x-ratelimit-reset", "2"),
+    });
+    let url = receiver.url("");
+    let manifest = format!(
+        "component = 'builtin:webhook'\nretry.max = '1m'\ngrants.hosts = [{url:?}]\nsettings = {{ url = {url:?}, on_4xx = 'cancel' }}"
+    );
+    fs::write(stage.plugins().join("issues.toml"), manifest).unwrap();
+    let _relay = stage.relay();
+
+    stage.wait_until(&stage.publish("issues", "{}"), "delivered");
+
+    assert_eq!(receiver.count(), 2);
 }
 
 #[test]

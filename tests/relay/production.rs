@@ -7,9 +7,8 @@ use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::sql::execute;
 use outboxd_test_support::stage::Stage;
 
-fn with_slow_target(concurrency: &str) -> (Stage, Receiver) {
+fn with_slow_target() -> (Stage, Receiver) {
     let (stage, receiver) = (Stage::sqlite(), Receiver::start());
-    stage.replace_setting("concurrency = 16", &format!("concurrency = {concurrency}"));
     receiver.answer(|_| Answer::status(200).after(Duration::from_millis(500)));
     stage.install_webhook(&receiver.url("/"));
     stage.publish_lines("orders", &vec!["1".into(); 3000]);
@@ -18,7 +17,7 @@ fn with_slow_target(concurrency: &str) -> (Stage, Receiver) {
 
 #[test]
 fn automatic_concurrency_grows_and_is_shown() {
-    let (stage, _receiver) = with_slow_target("'auto'");
+    let (stage, _receiver) = with_slow_target();
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
 
     wait_until(&relay.admin(), "/", "32 calls at once");
@@ -27,7 +26,8 @@ fn automatic_concurrency_grows_and_is_shown() {
 
 #[test]
 fn a_fixed_limit_that_is_reached_names_its_setting() {
-    let (stage, _receiver) = with_slow_target("16");
+    let (stage, _receiver) = with_slow_target();
+    stage.concurrency(16);
     let relay = stage.relay_with(&["--admin", "127.0.0.1:0"]);
 
     wait_until(&relay.admin(), "/", "4 calls at once: all are in use, so messages may wait. Raise limits.concurrency");
@@ -36,7 +36,7 @@ fn a_fixed_limit_that_is_reached_names_its_setting() {
 #[test]
 fn a_concurrency_above_the_pools_size_is_capped_with_a_warning() {
     let stage = Stage::sqlite();
-    stage.replace_setting("concurrency = 16", "concurrency = 10000");
+    stage.concurrency(10_000);
     stage.install_verbs("");
 
     let finished = stage.outboxd(&["run", "--once"]);

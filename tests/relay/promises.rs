@@ -7,18 +7,20 @@ use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::wait_for;
 
 use crate::on_every_database;
-use outboxd_test_support::stage::{CONCURRENCY, PATIENCE, Stage};
+use outboxd_test_support::stage::{PATIENCE, Stage};
 
 on_every_database! {
     sigterm_under_load_causes_no_duplicate,
     sigkill_loses_nothing,
 }
 
+const CONCURRENCY: usize = 16;
+
 /// Starts a slow receiver and publishes `count` messages for it.
 fn load(stage: &Stage, count: usize) -> (Receiver, Vec<String>) {
     let receiver = Receiver::start();
     receiver.answer(|_| Answer::status(200).after(Duration::from_millis(20)));
-    stage.install_verbs("concurrency = 16");
+    stage.install_verbs(&format!("concurrency = {CONCURRENCY}"));
     let payload = format!(r#"{{"do":"http","url":"{}"}}"#, receiver.url("/"));
     let ids = stage.publish_lines("verbs", &vec![payload; count]);
     assert_eq!(ids.len(), count);

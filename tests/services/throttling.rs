@@ -8,7 +8,7 @@ fn assert_uses_no_attempt(stage: &Stage, keys: &str, accepted: impl Fn() -> Answ
     let target = Receiver::start();
     target.script([accepted(), throttled, accepted(), Answer::status(400)]);
     let manifest = format!(
-        "retry.max_attempts = 1\nlimits.pacing = true\ngrants.hosts = ['URL']\n\
+        "retry.max_attempts = 1\ngrants.hosts = ['URL']\n\
          grants.secrets = {{ CLICKHOUSE_KEY = ['URL'], AWS_ACCESS_KEY_ID = ['URL'], AWS_SECRET_ACCESS_KEY = [] }}\n{keys}"
     );
     std::fs::write(stage.plugins().join("orders.toml"), manifest.replace("URL", &target.url(""))).expect("written");

@@ -18,9 +18,6 @@ use tempfile::TempDir;
 /// Longest wait of a test, also on a busy machine. A longer wait is a failure.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Most calls at the same time.
-pub const CONCURRENCY: usize = 16;
-
 /// Ends relays with the tests, also if these are killed.
 static RELAYS: LazyLock<Starter> = LazyLock::new(Starter::new);
 
@@ -75,17 +72,22 @@ impl Stage {
         stage
     }
 
-    /// Writes the configuration: short times, loopback allowed, and `more` at its end.
+    /// Writes the configuration: automatic concurrency as in a new project, short times, loopback allowed, and `more` at its end.
     pub fn configure(&self, more: &str) {
         let text = format!(
             "database = {:?}\nplugins = {:?}\nadmin = \"off\"\n\
-             [relay]\nconcurrency = {CONCURRENCY}\nlease = \"30s\"\npoll_interval = \"200ms\"\ngrace = \"10s\"\n\
+             [relay]\nconcurrency = \"auto\"\nlease = \"30s\"\npoll_interval = \"200ms\"\ngrace = \"10s\"\n\
              [retry]\nmax_attempts = 3\nbase = \"50ms\"\nmax = \"200ms\"\n\
              [sandbox]\nprivate_networks = [\"127.0.0.0/8\"]\n{more}\n",
             self.database,
             self.plugins(),
         );
         std::fs::write(self.config(), text).expect("the configuration is written");
+    }
+
+    /// Fixes the relay's total of calls, which also turns pacing off.
+    pub fn concurrency(&self, calls: usize) {
+        self.replace_setting("concurrency = \"auto\"", &format!("concurrency = {calls}"));
     }
 
     /// Sets a lease for tests in which it must expire. The usual 30 s outlast every pause of a busy machine.

@@ -261,6 +261,7 @@ fn a_request_to_slow_down_pauses_only_the_keys_of_failed_messages() {
 #[test]
 fn partial_batches_of_a_slow_target_stay_within_the_relays_limit() {
     let (stage, receiver) = (Stage::sqlite(), Receiver::start());
+    stage.concurrency(16);
     receiver.answer(|_| Answer::status(200).after(FOREVER));
     // Each message is a batch of its own, and the relay has 16 slots.
     install(

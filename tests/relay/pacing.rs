@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use outboxd_test_support::http::wait_until;
 use outboxd_test_support::receiver::{Answer, Receiver};
 use outboxd_test_support::stage::{PATIENCE, Stage};
+use outboxd_test_support::wait_for;
 use parking_lot::Mutex;
 
 const MESSAGES: usize = 120;
@@ -61,7 +62,7 @@ fn a_host_that_hangs_takes_no_slots_from_another() {
         export async function handle(message) {
           if (!(await fetch(jsonOf(message), { method: 'POST' })).ok) throw new Error('refused');
         }";
-    fs::write(stage.plugins().join("orders.toml"), format!("grants.hosts = {hosts:?}\nlimits.deadline = '10m'"))
+    fs::write(stage.plugins().join("orders.toml"), format!("grants.hosts = {hosts:?}\nlimits.deadline = '5m'"))
         .unwrap();
     fs::write(stage.plugins().join("orders.js"), handler).unwrap();
     stage.publish_lines("orders", &vec![format!("{:?}", hosts[0]); 60]);
@@ -69,7 +70,7 @@ fn a_host_that_hangs_takes_no_slots_from_another() {
 
     stage.wait_until(&stage.publish("orders", &format!("{:?}", hosts[1])), "delivered");
 
-    assert_eq!(slow.count(), 16);
+    assert!(wait_for(PATIENCE, || slow.count() == 16), "{} requests", slow.count());
 }
 
 #[test]

@@ -174,7 +174,7 @@ impl Connection for Kafka {
     async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
         let record = Record::of(message)?;
         let bytes = message.body().len();
-        let entry = self.window.enter(bytes, self.route.options.timeout / 5, || self.batching.throttle()).await;
+        let entry = self.window.enter(bytes, self.route.options.timeout / 2, || self.batching.throttle()).await;
         if matches!(entry, Entry::Throttled) {
             let why = "Kafka is throttling this client; it has exceeded its quota";
             return Err(SendError::Unavailable(why.into()).throttled_if(true));

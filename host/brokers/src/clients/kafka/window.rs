@@ -70,7 +70,7 @@ impl Window {
         Window { queue: Instant::now().into(), free: Semaphore::new(BYTES_MIN), state: Mutex::new(state) }
     }
 
-    /// Waits until a record fits, or for `patience` if Kafka is throttling. A large record needs the whole window.
+    /// Waits until a record fits, for at most `patience`. A large record needs the whole window.
     pub(super) async fn enter(
         &self,
         bytes: usize,
@@ -87,7 +87,7 @@ impl Window {
             let size = self.note_acknowledged(0);
             let needed = if throttle.is_some_and(Throttle::delays_requests) { size } else { bytes.min(size) };
             // On a slow network, a small window may not grow in time for a large batch.
-            let has_waited = counted_at.elapsed() >= REPORTED_WITHIN || started.elapsed() >= 2 * patience;
+            let has_waited = counted_at.elapsed() >= REPORTED_WITHIN || started.elapsed() >= patience;
             if throttle.is_none() && needed > self.free.available_permits() && has_waited {
                 return Entry::Uncounted;
             }

@@ -139,7 +139,10 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let wire = Wire::new(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
         let (mut server, _) = listener.accept().await.unwrap();
-        let pool = Pool::new(Ready { wire, supports_utf8: false, supports_pipelining: false, emails_sent: 0 }, 1);
+        let pool = Pool::new(
+            Ready { wire, supports_utf8: false, supports_pipelining: false, emails_sent: 0, was_deferred: false },
+            1,
+        );
 
         tokio::time::pause();
         pool.maintain();

@@ -1,7 +1,7 @@
 //! Bounds the bytes that await Kafka's acknowledgement.
 //!
 //! Kafka enforces a quota by not reading a connection for a while, and stores what it reads later. A record that timed out
-//! meanwhile would be stored twice. So only what Kafka lately took in half a second is in flight, and the rest waits here.
+//! meanwhile would be stored twice. So only what Kafka lately took in a quarter of a second is in flight, and the rest waits here.
 //! Each request waits for the throttle time of the one before it, so while that is long, only one record is in flight.
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ const BYTES_MIN: usize = 64 << 10;
 const BYTES_MAX: usize = 1 << 30;
 /// Kafka measures a quota over about this time.
 const MEASURED_OVER: Duration = Duration::from_secs(10);
-const IN_FLIGHT_FOR: Duration = Duration::from_millis(500);
+const IN_FLIGHT_FOR: Duration = Duration::from_millis(250);
 /// A throttle time is known this soon. A window that stays full for longer without one has records for a partition that has
 /// failed, which must not stop the others.
 const REPORTED_WITHIN: Duration = Duration::from_secs(1);
@@ -36,7 +36,7 @@ impl Throttle {
     }
 
     fn delays_requests(self) -> bool {
-        self.time >= LONG_THROTTLE_TIME && self.at.elapsed() < self.time + REPORTED_WITHIN
+        self.time >= LONG_THROTTLE_TIME && self.at.elapsed() < 2 * (self.time + REPORTED_WITHIN)
     }
 }
 
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_window_holds_half_a_second_of_throughput_and_always_one_record() {
+    async fn the_window_holds_a_quarter_second_of_throughput_and_always_one_record() {
         let window = Window::new();
         let fitting = |bytes| fill(&window, bytes, None).len();
         assert_eq!([fitting(10_000), fitting(900_000)], [6, 1]);
@@ -156,7 +156,7 @@ mod tests {
             tokio::time::sleep(Duration::from_millis(100)).await;
             window.note_acknowledged(101_000);
         }
-        assert_eq!(fitting(10_000), 50);
+        assert_eq!(fitting(10_000), 25);
 
         tokio::time::sleep(10 * MEASURED_OVER).await;
         assert_eq!(fitting(10_000), 6);

@@ -41,6 +41,11 @@ fn a_receiver_with_one_worker_recovers_from_a_burst() {
 }
 
 #[test]
+fn retries_do_not_keep_a_target_overloaded_once_no_first_attempt_is_left() {
+    check(Cell { call: 60.0, relays: 3, messages: 400, ..Cell::of("single") }, |figures| figures.timeouts < 1.0);
+}
+
+#[test]
 fn a_target_that_becomes_slower_does_not_stay_overloaded() {
     check(Cell { call: 2.0, relays: 3, messages: 400, ..Cell::of("chokes") }, |figures| figures.timeouts < 0.5);
 }

@@ -126,7 +126,7 @@ impl AutomaticSlots {
     }
 
     /// `end` is `None` if the call says nothing about the load.
-    pub fn finish(&mut self, number: u64, end: Option<CallEnd>, now: Instant) {
+    pub fn finish(&mut self, number: u64, is_retry: bool, end: Option<CallEnd>, now: Instant) {
         let Some((call, line)) = self.calls.remove(&number) else { return };
         let mut limit = &mut self.own;
         if let Some(line) = line
@@ -138,7 +138,13 @@ impl AutomaticSlots {
             self.moved.retries -= usize::from(line.is_retry);
             limit = &mut server.limit;
         }
+        // The timeout of a retry says more about its message, unless the target has been overloaded. Only retries may be left then.
+        let (calls, restraint) = limit.get(now);
+        let was_overloaded = calls < CONCURRENCY_START && restraint != Restraint::Refusals;
         match end {
+            Some(CallEnd::TimedOut) if is_retry && !was_overloaded => {
+                limit.end(call, CallEnd::Other, self.headroom, now)
+            }
             Some(end) => limit.end(call, end, self.headroom, now),
             None => limit.leave(now),
         }

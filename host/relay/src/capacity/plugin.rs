@@ -206,7 +206,7 @@ impl<M> PluginAccount<M> {
         if let Some(standing) = slot.facts.endpoint.filter(|_| !slot.is_over_share) {
             self.endpoint_calls.end(standing);
         }
-        self.automatic.finish(slot.number, end.filter(|_| self.limits.scaling.is_some()), now);
+        self.automatic.finish(slot.number, slot.facts.is_retry, end.filter(|_| self.limits.scaling.is_some()), now);
         self.update_slots(now);
         self.outboxes.change(slot.facts.outbox, |account| {
             account.running -= 1;

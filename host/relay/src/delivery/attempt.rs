@@ -100,7 +100,7 @@ impl Attempts {
             self.finish_when_buffered(leased, held, Some(worker));
             return Finished::HeldBack;
         }
-        let finished = attempted.end(&leased, route).map_or(Finished::NotCalled, Finished::Called);
+        let finished = attempted.end(route).map_or(Finished::NotCalled, Finished::Called);
         if !attempted.result.handled.follow_ups.is_empty() {
             let bytes = self.follow_ups.bytes(&attempted.result.handled.follow_ups, &leased.claim.message);
             attempted.room = self.follow_ups.try_take(&route.plugin, bytes);
@@ -347,7 +347,7 @@ struct Attempted {
 
 impl Attempted {
     /// Returns what the call says about the load on the plugin's target, if there was a call.
-    fn end(&self, leased: &Leased, route: &Route) -> Option<CallEnd> {
+    fn end(&self, route: &Route) -> Option<CallEnd> {
         /// A request that got no response after this long has timed out, or was about to.
         const SILENT: Duration = Duration::from_secs(2);
         self.called.as_ref()?;
@@ -355,8 +355,6 @@ impl Attempted {
         Some(match (&handled.outcome, handled.http_status) {
             (Outcome::Success, _) => CallEnd::Success,
             _ if self.result.paced != Paced::No => CallEnd::Refused,
-            // The timeout of a retry says more about its message.
-            _ if leased.previous.past.is_retry => CallEnd::Other,
             // Without pacing, all servers share one limit, and one of them says nothing about the others.
             _ if route.limits.has_several_servers && route.limits.pacing == Some(false) => CallEnd::Other,
             (Outcome::Fault { reason: Reason::Deadline, .. }, _) => CallEnd::TimedOut,

@@ -28,7 +28,7 @@ use self::config::Config;
 use self::partitions::{Partitions, Plan, Replicas};
 use self::producer::{Failure, Producer};
 use self::topics::TopicRequests;
-use self::window::{Entry, Throttle, Window};
+use self::window::{Throttle, Window};
 use crate::connection::{Connection, LATE_WRITE_MAX};
 use crate::kafka_record::Record;
 use crate::message::{Outgoing, SendError};
@@ -175,8 +175,8 @@ impl Connection for Kafka {
         let record = Record::of(message)?;
         let bytes = message.body().len();
         let entry = self.window.enter(bytes, self.route.options.timeout / 2, || self.batching.throttle()).await;
-        if matches!(entry, Entry::Throttled) {
-            let why = "Kafka is throttling this client; it has exceeded its quota";
+        if entry.is_none() {
+            let why = "Kafka has not acknowledged the earlier records yet; check this client's quota";
             return Err(SendError::Unavailable(why.into()).throttled_if(true));
         }
         let mut sent = self.send_by(&self.batching, &record).await;

@@ -16,7 +16,7 @@ const BYTES_MAX: usize = 1 << 30;
 const MEASURED_OVER: Duration = Duration::from_secs(10);
 const IN_FLIGHT_FOR: Duration = Duration::from_millis(250);
 /// A throttle time is known this soon. A window that stays full for longer without one has records for a partition that has
-/// failed, which must not stop the others.
+/// failed, so it grows for the others.
 const REPORTED_WITHIN: Duration = Duration::from_secs(1);
 /// Kafka counts as throttling for this long after it said so. It may not respond again before its measurement has moved on.
 const THROTTLE_LASTS: Duration = Duration::from_secs(12);
@@ -40,18 +40,8 @@ impl Throttle {
     }
 }
 
-pub(super) enum Entry<'a> {
-    /// The record counts until this is dropped.
-    Counted {
-        _permit: SemaphorePermit<'a>,
-    },
-    Uncounted,
-    /// It must not be sent.
-    Throttled,
-}
-
 pub(super) struct Window {
-    /// Keeps the records in their order, and has the time when the last one was counted.
+    /// Keeps the records in their order, and has the time when the last one entered.
     queue: tokio::sync::Mutex<Instant>,
     free: Semaphore,
     state: Mutex<State>,
@@ -59,6 +49,8 @@ pub(super) struct Window {
 
 struct State {
     size: usize,
+    /// What it has grown by for records that are stuck, until it is empty again.
+    extra: usize,
     /// The bytes that were acknowledged lately, which fade from this time on.
     acknowledged: f64,
     counted_at: Instant,
@@ -66,36 +58,33 @@ struct State {
 
 impl Window {
     pub(super) fn new() -> Window {
-        let state = State { size: BYTES_MIN, acknowledged: 0.0, counted_at: Instant::now() };
+        let state = State { size: BYTES_MIN, extra: 0, acknowledged: 0.0, counted_at: Instant::now() };
         Window { queue: Instant::now().into(), free: Semaphore::new(BYTES_MIN), state: Mutex::new(state) }
     }
 
-    /// Waits until a record fits, for at most `patience`. A large record needs the whole window.
+    /// Waits until a record fits, for at most `patience`. It must not be sent otherwise. A large record needs the whole window.
     pub(super) async fn enter(
         &self,
         bytes: usize,
         patience: Duration,
         throttle: impl Fn() -> Option<Throttle>,
-    ) -> Entry<'_> {
+    ) -> Option<SemaphorePermit<'_>> {
         let started = Instant::now();
-        let mut counted_at = self.queue.lock().await;
-        loop {
+        let mut entered_at = self.queue.lock().await;
+        while started.elapsed() < patience {
             let throttle = throttle().filter(|throttle| throttle.is_recent());
-            if throttle.is_some() && started.elapsed() >= patience {
-                return Entry::Throttled;
-            }
             let size = self.note_acknowledged(0);
             let needed = if throttle.is_some_and(Throttle::delays_requests) { size } else { bytes.min(size) };
-            // On a slow network, a small window may not grow in time for a large batch.
-            let has_waited = counted_at.elapsed() >= REPORTED_WITHIN || started.elapsed() >= patience;
-            if throttle.is_none() && needed > self.free.available_permits() && has_waited {
-                return Entry::Uncounted;
-            }
             if let Ok(Ok(permit)) = timeout(LOOK_EVERY, self.free.acquire_many(needed as u32)).await {
-                *counted_at = Instant::now();
-                return Entry::Counted { _permit: permit };
+                *entered_at = Instant::now();
+                return Some(permit);
+            }
+            if throttle.is_none() && entered_at.elapsed() >= REPORTED_WITHIN {
+                self.state.lock().extra += bytes.max(BYTES_MIN);
+                *entered_at = Instant::now();
             }
         }
+        None
     }
 
     /// Returns the new size.
@@ -105,8 +94,11 @@ impl Window {
         let remaining_share = (-(now - state.counted_at).div_duration_f64(MEASURED_OVER)).exp();
         state.acknowledged = state.acknowledged * remaining_share + bytes as f64;
         state.counted_at = now;
-        let wanted =
-            ((state.acknowledged * IN_FLIGHT_FOR.div_duration_f64(MEASURED_OVER)) as usize).clamp(BYTES_MIN, BYTES_MAX);
+        if self.free.available_permits() == state.size {
+            state.extra = 0;
+        }
+        let recent = (state.acknowledged * IN_FLIGHT_FOR.div_duration_f64(MEASURED_OVER)) as usize;
+        let wanted = BYTES_MAX.min(recent.max(BYTES_MIN) + state.extra);
         self.free.add_permits(wanted.saturating_sub(state.size));
         state.size = state.size.max(wanted) - self.free.forget_permits(state.size.saturating_sub(wanted));
         state.size
@@ -122,8 +114,8 @@ mod tests {
     const PATIENCE: Duration = Duration::from_secs(2);
 
     /// Returns the records that fit at once.
-    fn fill(window: &Window, bytes: usize, throttle: Option<Throttle>) -> Vec<Entry<'_>> {
-        std::iter::from_fn(|| window.enter(bytes, PATIENCE, || throttle).now_or_never()).take(100).collect()
+    fn fill(window: &Window, bytes: usize, throttle: Option<Throttle>) -> Vec<SemaphorePermit<'_>> {
+        std::iter::from_fn(|| window.enter(bytes, PATIENCE, || throttle).now_or_never()?).take(100).collect()
     }
 
     #[tokio::test(start_paused = true)]
@@ -134,7 +126,7 @@ mod tests {
         let in_flight = fill(&window, 100, throttle);
 
         assert_eq!(in_flight.len(), 1);
-        assert!(matches!(window.enter(100, PATIENCE, || throttle).await, Entry::Throttled));
+        assert!(window.enter(100, PATIENCE, || throttle).await.is_none());
     }
 
     #[tokio::test(start_paused = true)]
@@ -142,8 +134,8 @@ mod tests {
         let window = Window::new();
         let _stuck = fill(&window, 10_000, None);
 
-        assert!(matches!(window.enter(10_000, PATIENCE, || None).await, Entry::Uncounted));
-        assert_eq!(fill(&window, 10_000, None).len(), 100);
+        assert!(window.enter(10_000, PATIENCE, || None).await.is_some());
+        assert_eq!(fill(&window, 10_000, None).len(), 7);
     }
 
     #[tokio::test(start_paused = true)]

@@ -18,6 +18,11 @@ const THROTTLED_POINTS: f64 = 3.0;
 const BUSY_POINTS: f64 = 1.5;
 /// Refusals of requests that started together add at most this many points, which makes the gap four times as long.
 const RISE_MAX: f64 = 15.0;
+/// If more requests than this start before a refusal returns, each counts for less. The score would otherwise lose its points
+/// before the refusals restore them, and the gap would swing between far too short and too long.
+const UNANSWERED_MAX: f64 = 3.0;
+/// A refusal within this time counts as immediate, so that the gap grows at full speed while it is very short.
+const PROMPT: Duration = Duration::from_millis(30);
 /// Each later test comes four times as late.
 const FIRST_TEST_AFTER: Duration = Duration::from_secs(10);
 /// A test ends once its refusals exceed their expected share by this many.
@@ -29,6 +34,8 @@ pub(super) struct Pace {
     started_at: Instant,
     refused_at: Option<Instant>,
     in_flight: usize,
+    /// How long the last refused request took.
+    refusal_duration: Duration,
     /// The recent share of refusals outside a test.
     refused_share: f64,
     /// The excess of refusals in the running test.
@@ -49,6 +56,9 @@ pub struct NextTurn {
 pub(super) struct Request {
     /// The score at its start.
     score: f64,
+    /// How much it counts for the score, up to 1.
+    weight: f64,
+    at: Instant,
 }
 
 impl Pace {
@@ -58,6 +68,7 @@ impl Pace {
             started_at: now,
             refused_at: None,
             in_flight: 0,
+            refusal_duration: Duration::ZERO,
             refused_share: 0.0,
             test: None,
             next_test: None,
@@ -87,6 +98,12 @@ impl Pace {
         self.started_at = at.max(self.started_at);
     }
 
+    fn weight(&self, now: Instant) -> f64 {
+        let Some(NextTurn { gap, .. }) = self.next_turn(now) else { return 1.0 };
+        let unanswered = self.refusal_duration.saturating_sub(PROMPT).div_duration_f64(gap).min(self.in_flight as f64);
+        (UNANSWERED_MAX / unanswered).min(1.0)
+    }
+
     /// The plugin's `slots` bound the credit that covers chance refusals among the requests in flight.
     pub(super) fn start(&mut self, slots: usize, at: Instant, now: Instant) -> Request {
         self.use_turn(at);
@@ -94,6 +111,7 @@ impl Pace {
             self.score = self.score.min(0.0);
             self.test = None;
         }
+        let weight = self.weight(now);
         self.in_flight += 1;
         match &mut self.test {
             // It expects at least half as many to be accepted as before. Those in flight may all be refused yet.
@@ -101,9 +119,9 @@ impl Pace {
                 let expected = (1.0 + self.refused_share.clamp(1.0 / 3.0, 0.8)) / 2.0;
                 *excess = (*excess - expected).max(-(self.in_flight as f64));
             }
-            None => self.score = (self.score - 1.0).max(-(slots as f64)),
+            None => self.score = (self.score - weight).max(-(slots as f64)),
         }
-        Request { score: self.score }
+        Request { score: self.score, weight, at }
     }
 
     pub(super) fn end(&mut self, request: Request, reply: Reply, now: Instant) {
@@ -112,6 +130,7 @@ impl Pace {
             self.refused_share += (f64::from(reply.is_refusal()) - self.refused_share) / 16.0;
         }
         if reply.is_refusal() {
+            self.refusal_duration = now.saturating_duration_since(request.at);
             self.slow_down(request, reply, now);
         } else if reply == Reply::Accepted && self.score > 0.0 && self.next_test.take_if(|at| now >= *at).is_some() {
             self.test.get_or_insert(0.0);
@@ -130,7 +149,7 @@ impl Pace {
         }
         let points = if reply == Reply::Busy { BUSY_POINTS } else { THROTTLED_POINTS };
         let ceiling = (request.score.max(0.0) + RISE_MAX).min(SCORE_MAX);
-        self.score = self.score.max((self.score + points).min(ceiling));
+        self.score = self.score.max((self.score + request.weight * points).min(ceiling));
         self.next_test.get_or_insert(now + self.test_after);
     }
 }

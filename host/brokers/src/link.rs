@@ -49,7 +49,12 @@ impl Link {
     /// The time limit of a send. SMTP's client limits the steps before the content itself.
     fn limit(&self) -> Duration {
         let options = &self.route.options;
-        if options.protocol == Protocol::Smtp { options.timeout + EMAIL_CONFIRMATION_MAX } else { options.timeout }
+        match options.protocol {
+            Protocol::Smtp => options.timeout + EMAIL_CONFIRMATION_MAX,
+            // A record may first wait for half of the timeout, behind those that a quota delays.
+            Protocol::Kafka => options.timeout * 3 / 2,
+            _ => options.timeout,
+        }
     }
 
     /// Sends a message. If the connection turns out to be dead, sends it once more on the next one: a retry would send

@@ -93,7 +93,10 @@ async fn a_message_that_waits_for_a_retry_lets_another_of_its_key_go(store: Test
     assert_eq!(ids(&third), [published[2]]);
     store.settle_one(&claims[1], Transition::Delivered).await;
     store.age(2 * MINUTE).await;
-    assert_eq!(ids(&store.claim_by_key(9, TWO).await), sorted(vec![published[0], published[2]]), "its lease lapsed");
+    let expired = store.claim_by_key(9, TWO).await;
+    assert_eq!(ids(&expired), [published[2]], "its lease expired, and retries leave one slot free");
+    store.settle_one(&expired[0], Transition::Delivered).await;
+    assert_eq!(ids(&store.claim_by_key(9, TWO).await), [published[0]]);
 }
 
 async fn a_dead_message_of_a_limited_key_blocks_nothing(store: TestStore) {

@@ -212,14 +212,15 @@ async fn a_failed_message_that_is_released_frees_its_limited_key(store: TestStor
 async fn held_retries_leave_half_of_a_keys_slots_to_first_attempts(store: TestStore) {
     let old = store.publish_keyed(&["a"; 8]).await;
     store.fail_all(old.len(), TWO).await;
-    let running = store.claim_by_key(9, TWO).await;
+    let mut running = store.claim_by_key(9, TWO).await;
+    assert_eq!(ids(&running), [old[0]], "retries leave one slot free");
     let new = store.publish_keyed(&["a"; 3]).await;
-    assert_eq!(store.claim_by_key(9, TWO).await, []);
-    assert_eq!(store.state_of(new[0]).await, State::Held);
+    running.extend(store.claim_by_key(9, TWO).await);
+    assert_eq!(ids(&running), [old[0], new[0]]);
 
     store.outbox.settle(&Vec::from_iter(running.iter().map(|claim| settlement(claim, retry(MINUTE))))).await.unwrap();
 
-    assert_eq!(ids(&store.claim_by_key(9, TWO).await), [old[2], new[0]]);
+    assert_eq!(ids(&store.claim_by_key(9, TWO).await), [old[1], new[1]]);
 }
 
 async fn an_unclaimed_retry_leaves_its_keys_slot_to_a_first_attempt(store: TestStore) {

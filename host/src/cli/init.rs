@@ -126,7 +126,7 @@ plugins = "plugins"
 # The address of the admin UI. This one is reachable only from this machine.
 admin = "127.0.0.1:8787"
 
-# Runs more calls at once while a target keeps up, and fewer when it refuses them or times out.
+# Raises the concurrency while a target keeps up, and lowers it after refusals or timeouts.
 relay.concurrency = "auto"
 
 # Plugins cannot reach this machine or its network, unless you allow it here:

@@ -93,7 +93,7 @@ impl Delivery<'_> {
                 return part.into_iter().for_each(|member| member.respond(Called::without_call(outcome.clone())));
             }
         };
-        // The handler has told the stored messages from the others, so nothing of those was stored.
+        // The handler has returned an outcome for each message, so those that failed were not stored.
         if call.paced == Paced::PartlyThrottled && each.iter().any(|judged| judged.verdict.outcome == Outcome::Success)
         {
             call.paced = Paced::Throttled;

@@ -1,4 +1,5 @@
 //! Messages from PostgreSQL to each broker through `builtin:broker`, beside a bare loop of the same client.
+//! `kafka/run` measures Kafka.
 
 #[path = "../brokers/servers/mod.rs"]
 #[allow(dead_code, reason = "the tests of brokers use more of it")]
@@ -25,12 +26,7 @@ const BATCHES: &str = "[batch]\ncount = 500\n";
 pub async fn measure(stage: &Stage, report: &mut Report, messages: u64, rounds: usize) {
     let (idle, unbatched) = (Component::load().await, format!("[limits]\nconcurrency = {CALLERS}\n"));
     let reusing = format!("{unbatched}[instances]\nreuse = 1000\n");
-    for (name, protocol) in [
-        ("Kafka (mock)", Protocol::Kafka),
-        ("RabbitMQ", Protocol::Amqp),
-        ("NATS", Protocol::Nats),
-        ("Redis", Protocol::Redis),
-    ] {
+    for (name, protocol) in [("RabbitMQ", Protocol::Amqp), ("NATS", Protocol::Nats), ("Redis", Protocol::Redis)] {
         let (mut bare, mut fresh, mut reused) = (vec![], vec![], vec![]);
         let (mut batched, mut ceiling) = (vec![], vec![]);
         for _ in 0..rounds {

@@ -92,8 +92,6 @@ struct Args {
 }
 
 fn main() {
-    #[cfg(all(feature = "kafka", feature = "rabbitmq", feature = "nats", feature = "redis"))]
-    brokers::servers::mock::serve_if_asked();
     let mut args = Args::parse();
     if args.quick {
         args = Args { messages: 300, rounds: 1, backlog: 2_000, backlog_drained: 500, seconds: 1, ..args };

@@ -67,7 +67,7 @@ def succeeds(command: list[str]) -> bool:
 
 
 class Postgres:
-    def __init__(self, stack: ExitStack, folder: Path) -> None:
+    def __init__(self, stack: ExitStack, folder: Path, *options: str) -> None:
         self.folder = folder
         self.port = free_port()
         self.programs = max(glob.glob("/usr/lib/postgresql/*/bin"))
@@ -80,6 +80,7 @@ class Postgres:
             "--shared_buffers=1GB",
             "--max_wal_size=4GB",
             "--shared_preload_libraries=pg_stat_statements",
+            *options,
         ]
         spawn(stack, [f"{self.programs}/postgres", "-D", "data", *settings], folder, USER)
         wait_for(lambda: succeeds([f"{self.programs}/pg_isready", "-h", "127.0.0.1", "-p", str(self.port)]), 30)

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use outboxd_base::handler::{Handlers, Route, adapt};
-use outboxd_base::plugins::Account;
+use outboxd_base::plugins::Bottleneck;
 use outboxd_base::problems::Reports;
 use outboxd_base::times::span;
 use outboxd_brokers::Brokers;
@@ -133,7 +133,7 @@ pub(crate) fn of_process(handlers: &Arc<dyn Handlers>, plugins: &[PluginInfo], b
         }
     }
     for status in adapt(handlers.clone()).statuses() {
-        if let Some(Account::Shared { name, problem: Some(_) }) = &status.waits_for {
+        if let Some(Bottleneck::Shared { name, problem: Some(_) }) = &status.waits_for {
             add(
                 "shared-limit",
                 format!("Plugin {} starts nothing, because its shared limit {name} is unavailable.", status.plugin),

@@ -8,7 +8,7 @@
 //! In `<table>_keys`, an ordered key stores its head in `head`, with `turns` empty. A limited key stores its slots in
 //! `turns`, and `head` marks that none is free. Released relays read and write the same format.
 
-use crate::failure::{Pick, retry_slots};
+use crate::failure::{Pick, RetryShare};
 use crate::{KEY_FAILURES_MAX, Order, State};
 
 /// A stored key, with the messages that are relevant to it.
@@ -123,9 +123,9 @@ impl<Id: Clone + PartialEq> Key<Id> {
         }
         first.truncate(free);
         let running = turns.iter().filter(|id| retries.contains(id)).count();
-        let half = (self.turns_max() + usize::from(pick == Pick::OLDEST && self.failures == 0)) / 2;
-        let spare = retry_slots(self.turns_max()).saturating_sub(running).min(free - first.len());
-        again.truncate(half.saturating_sub(running).max(spare));
+        let gets_odd_slot = pick == Pick::OLDEST && self.failures == 0;
+        let share = RetryShare::of(0, running, self.turns_max(), usize::from(gets_odd_slot));
+        again.truncate(share.contended.max(share.spare.min(free - first.len())));
         first.extend(again);
         first.sort_unstable_by_key(|(place, _)| *place);
         first.into_iter().take(free).map(|(_, id)| id).collect()

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use outboxd_base::plugins::{Account, Plugins, Route};
+use outboxd_base::plugins::{Bottleneck, Plugins, Route};
 use outboxd_core::Rate;
 use outboxd_relay::delivery::{Dispatcher, SharedLimit};
 use outboxd_store::{MemoryStore, OutboxLimits, StoreError, StoredLimit};
@@ -300,7 +300,7 @@ async fn a_limit_holds_through_restarts_a_kill_and_an_outage() {
     assert_eq!(sent_in(40).await, 0);
     let waits_for = processes[0].dispatcher.statuses().remove(0).waits_for;
     assert!(
-        matches!(waits_for, Some(Account::Shared { problem: Some(why), .. }) if why.contains("connection refused"))
+        matches!(waits_for, Some(Bottleneck::Shared { problem: Some(why), .. }) if why.contains("connection refused"))
     );
     vendor.row.is_down.store(false, Relaxed);
     assert!(sent_in(10).await >= 38);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 use outboxd_base::handler::adapt;
-use outboxd_base::plugins::{Account, PluginStatus};
+use outboxd_base::plugins::{Bottleneck, PluginStatus};
 use outboxd_plugin::PluginInfo;
 use tokio::time::timeout;
 
@@ -28,7 +28,7 @@ pub async fn paused(admin: &Admin) -> BTreeSet<String> {
 
 /// Names the shared limit that a plugin's messages wait for, as the end of a sentence.
 pub fn shared_limit(status: &PluginStatus) -> Option<Markup> {
-    let Some(Account::Shared { name, problem }) = &status.waits_for else { return None };
+    let Some(Bottleneck::Shared { name, problem }) = &status.waits_for else { return None };
     Some(html! {
         "shared limit " code { (text(name, 100)) }
         @if let Some(problem) = problem { ", which is unavailable: " span.error { (text(problem, 1000)) } } @else { "." }

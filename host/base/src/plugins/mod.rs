@@ -213,15 +213,15 @@ pub struct PluginStatus {
     pub plugin: Arc<str>,
     /// `None` if it has batches.
     pub concurrency: Option<PluginConcurrency>,
-    /// The account that keeps its due messages waiting, if one does.
-    pub waits_for: Option<Account>,
+    /// What keeps its due messages waiting, if anything does.
+    pub waits_for: Option<Bottleneck>,
     /// How many of its destinations have refused a request lately.
     pub paced_destinations: usize,
 }
 
 /// A limit that can keep a message from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Account {
+pub enum Bottleneck {
     /// The relay's slots.
     Relay,
     /// The plugin's slots, or an outbox's or the retries' part of them.

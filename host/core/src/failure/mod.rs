@@ -37,6 +37,8 @@ pub use off_schedule::{HELD_BACK, HOLD_MAX};
 pub use outages::{Outage, Outages};
 #[doc(hidden)]
 pub use previous::{Carryover, Previous};
+#[doc(hidden)]
+pub use share::SlotUse;
 pub use share::{Pick, RetryShare, retry_slots};
 pub use sleepers::{Position, Sleeper, Sleepers};
 pub use streak::Streak;

@@ -1,4 +1,5 @@
-//! Keeps a plugin's retries from taking the slots of its first attempts.
+//! Keeps retries from taking the slots of first attempts, in a plugin, a destination or a key. [`RetryShare`] divides the slots
+//! that are about to be filled, and [`SlotUse`] decides which calls start.
 
 /// Which due messages a claim takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +17,25 @@ impl Pick {
 /// Returns how many of these slots retries may use at once. They may hang, and a new message must still find a free one.
 pub fn retry_slots(slots: usize) -> usize {
     slots - (slots / 4).max(usize::from(slots > 1))
+}
+
+/// A number of slots, and how many of them run retries.
+#[derive(Clone, Copy, Debug)]
+pub struct SlotUse {
+    pub slots: usize,
+    pub retries: usize,
+}
+
+impl SlotUse {
+    /// Returns how many more retries may start, given free slots.
+    pub fn retry_room(self) -> usize {
+        retry_slots(self.slots).saturating_sub(self.retries)
+    }
+
+    /// Returns how many retries are beyond their share, because the slots were lowered after they had started.
+    pub fn excess_retries(self) -> usize {
+        self.retries.saturating_sub(retry_slots(self.slots))
+    }
 }
 
 /// How many of the messages of a claim may be retries.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::CallControl;
-use outboxd_core::failure::{Previous, retry_slots};
+use outboxd_core::failure::{Previous, SlotUse};
 use outboxd_core::{BatchLimits, Blame, Claim, Order, Outcome, Reason};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
@@ -81,7 +81,7 @@ impl Collector {
             version: version.clone(),
             limits,
             calls,
-            retry_calls: Semaphore::new(retry_slots(handler.concurrency)),
+            retry_calls: Semaphore::new(SlotUse { slots: handler.concurrency, retries: 0 }.retry_room()),
             first_call: Semaphore::new(1),
             open: Mutex::default(),
         }))

@@ -1,315 +1,209 @@
-//! Starts and finishes calls.
+//! The accounts that limit a plugin's messages. A message is claimed, and later started, only if each of them has room.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use outboxd_base::plugins::PluginLimits;
-use outboxd_core::concurrency::{CONCURRENCY_START, CallEnd, Headroom, Restraint};
-use outboxd_core::shared_limit::SharedLimit;
+use outboxd_base::plugins::Bottleneck;
+use outboxd_core::concurrency::Restraint;
 
-use super::message::{Facts, OutboxId, Queued, Slot};
+use super::calls::Capacity;
+use super::message::{Finished, OutboxId, Slot};
 use super::plugin::PluginAccount;
-use super::shared::{SharedAccount, SharedUsage};
+use super::prefetch::claim_min;
 
-/// A queued message is released if it has not started within this time, so that another relay can take it.
-const QUEUED_FOR_MAX: Duration = Duration::from_secs(1);
-/// No plugin grows into this many of the relay's slots, which are for those that start to work.
-const UNGROWN_SLOTS: usize = 4 * CONCURRENCY_START;
 /// Shorter calls are limited by the CPU, not by their number.
 const WAITING_CALL: Duration = Duration::from_millis(20);
+/// A plugin with at least this concurrency keeps its last slot for an outbox that has no call in flight.
+const SPARE_SLOT_FROM: usize = 4;
 
-/// `M` is a claimed message. The maps are sorted, so that a simulation can be replayed.
-pub struct Capacity<M> {
-    /// The most concurrent calls of all plugins.
-    pub(super) calls_max: usize,
-    /// The bytes that automatic concurrency may fill with instances. `None` if the concurrency is fixed.
-    memory_budget: Option<u64>,
-    /// How many plugins are loaded. Each that is idle has a slot set aside.
-    pub(super) plugin_count: usize,
-    pub(super) plugins: BTreeMap<Arc<str>, PluginAccount<M>>,
-    pub(super) shared: BTreeMap<Arc<str>, SharedAccount>,
-    pub(super) outbox_count: usize,
-    last_outbox: OutboxId,
-    pub(super) to_wake: Vec<OutboxId>,
-    pub(super) to_release: Vec<Released<M>>,
+/// Which messages a claim may take, and how many.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    /// Any message, but no more per plugin than its concurrency.
+    Careful,
+    /// As many as each plugin's throughput justifies, but only messages whose lease has never expired.
+    Prefetch,
 }
 
-pub struct Start<M> {
-    pub message: M,
-    pub slot: Slot,
-    pub has_waited: bool,
+/// An outbox's request to claim a plugin's messages.
+pub(super) struct Request<'a> {
+    pub outbox: OutboxId,
+    pub plugin: &'a str,
+    pub calls_max: usize,
+    pub reach: Reach,
+    pub now: Instant,
 }
 
-/// How a message left its slot.
+/// A number of messages to claim.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Room {
+    pub idle: usize,
+    pub prefetch: usize,
+}
+
+impl Room {
+    pub fn all(self) -> usize {
+        self.idle + self.prefetch
+    }
+
+    fn at_most(self, most: usize) -> Room {
+        Room { idle: self.idle.min(most), prefetch: self.prefetch.min(most.saturating_sub(self.idle)) }
+    }
+}
+
 #[derive(Clone, Copy)]
-pub enum Finished {
-    Called(CallEnd),
-    NotCalled,
-    /// Its call was ended, because it has to wait for its destination.
-    HeldBack,
+pub(super) enum Account {
+    Relay,
+    Plugin,
+    Rate,
+    Outbox,
+    Shared,
 }
 
-pub enum Released<M> {
-    /// It has waited too long for a slot.
-    Stale(M),
-    /// Its outbox is stopping.
-    Stopped(M),
-}
+impl Account {
+    /// In this order, each account divides what those before it leave.
+    pub const ALL: [Account; 5] = [Account::Relay, Account::Plugin, Account::Rate, Account::Outbox, Account::Shared];
 
-impl<M> Capacity<M> {
-    pub fn new(calls_max: usize, memory_budget: Option<u64>) -> Self {
-        Capacity {
-            calls_max,
-            memory_budget,
-            plugin_count: 0,
-            outbox_count: 0,
-            last_outbox: 0,
-            plugins: BTreeMap::new(),
-            shared: BTreeMap::new(),
-            to_wake: Vec::new(),
-            to_release: Vec::new(),
+    /// Lowers `room` to what this account allows. Returns its name if it refuses.
+    pub fn limit<M>(self, capacity: &mut Capacity<M>, request: &Request, room: &mut Room) -> Option<Bottleneck> {
+        let Request { outbox, plugin: name, reach, now, .. } = *request;
+        match self {
+            Account::Relay => {
+                let unbatched = capacity.plugins.values().filter(|plugin| plugin.limits.batch.is_none());
+                let prefetched = unbatched.map(|plugin| plugin.messages().saturating_sub(plugin.slots())).sum();
+                room.prefetch = room.prefetch.saturating_sub(prefetched);
+                room.idle = capacity.free_calls(name, room.idle);
+                return (room.idle == 0).then_some(Bottleneck::Relay);
+            }
+            Account::Plugin => *room = plugin_room(capacity.plugins.get_mut(name)?, *room, reach, now),
+            Account::Rate => {
+                let tokens = capacity.plugins.get(name)?.bucket_after_claims(now)?.whole();
+                *room = room.at_most(tokens);
+                return (tokens == 0).then_some(Bottleneck::Rate);
+            }
+            Account::Outbox if capacity.outbox_count <= 1 => {}
+            Account::Outbox => *room = outbox_room(capacity.plugins.get_mut(name)?, outbox, *room, now),
+            Account::Shared => {
+                let (name, plugin) = capacity.plugins.get_key_value(name)?;
+                let (limit, shared) = capacity.shared.get_key_value(plugin.limits.shared.as_ref()?)?;
+                let usage = capacity.shared_usage(limit);
+                let calls = shared.claimable(name, usage, plugin.prefetch.finished_per_claim(), now);
+                let refuses = calls == 0 && room.all() > 0;
+                let per_call =
+                    plugin.batch_load().map(|load| load.per_call).or(plugin.limits.batch.map(|batch| batch.count));
+                *room = room.at_most(calls.saturating_mul(per_call.unwrap_or(1)));
+                return refuses.then(|| Bottleneck::Shared { problem: shared.problem(limit), name: limit.clone() });
+            }
+        }
+        None
+    }
+
+    /// Returns when it lets one of the plugin's queued messages start, unless that takes a finished call.
+    pub fn next_start<M>(self, capacity: &Capacity<M>, plugin: &PluginAccount<M>, now: Instant) -> Option<Instant> {
+        let total = plugin.outboxes.total;
+        match self {
+            Account::Relay => {
+                let needs_slot = plugin.calls_for(total.running + 1) > plugin.calls_for(total.running);
+                (!needs_slot || capacity.running_calls() < capacity.calls_max).then_some(now)
+            }
+            Account::Plugin => (plugin.limits.batch.is_some() || total.running < plugin.slots()).then_some(now),
+            Account::Rate => Some(plugin.bucket_after(0, now).map_or(now, |bucket| now + bucket.until_next())),
+            Account::Outbox => {
+                (total.queued > if plugin.may_retry() { 0 } else { total.queued_retries }).then_some(now)
+            }
+            // A shared limit counts a batch's call, not its messages.
+            Account::Shared => match plugin.limits.shared.as_ref().filter(|_| plugin.limits.batch.is_none()) {
+                Some(name) => capacity.shared.get(name)?.next_start(capacity.shared_usage(name).running, now),
+                None => Some(now),
+            },
         }
     }
 
-    /// Takes an outbox that may be able to claim now. The caller wakes it.
-    pub fn next_to_wake(&mut self) -> Option<OutboxId> {
-        self.to_wake.pop()
-    }
-
-    /// Takes the messages that have to go back to the table. The caller releases them.
-    pub fn take_released(&mut self) -> Vec<Released<M>> {
-        std::mem::take(&mut self.to_release)
-    }
-
-    pub fn set_plugin_count(&mut self, count: usize) {
-        self.plugin_count = count;
-    }
-
-    /// Follows the limits of a plugin's current version.
-    pub fn set_limits(&mut self, name: &Arc<str>, limits: &PluginLimits, now: Instant) {
-        self.plugin(name, limits, now);
-    }
-
-    /// Queues a claimed message.
-    pub fn push(&mut self, name: &Arc<str>, limits: &PluginLimits, message: M, facts: Facts, now: Instant) {
-        self.plugin(name, limits, now).push(Queued { message, facts, since: now });
-    }
-
-    /// Replaces the definitions of the shared limits.
-    pub fn define_shared(&mut self, limits: BTreeMap<String, SharedLimit>, now: Instant) {
-        self.shared.values_mut().for_each(|account| account.limit = None);
-        for (name, limit) in limits {
-            self.shared_account(&name.into()).limit = Some(limit);
+    pub fn start<M>(self, capacity: &mut Capacity<M>, slot: &mut Slot, now: Instant) {
+        let plugin = capacity.running_plugin(&slot.plugin);
+        match self {
+            Account::Relay => {}
+            Account::Plugin => slot.is_over_share = plugin.start(slot, now),
+            Account::Rate => plugin.bucket = plugin.bucket_after(1, now).map(|bucket| (bucket, now)),
+            Account::Outbox => plugin.outboxes.change(slot.facts.outbox, |account| {
+                account.running += 1;
+                account.running_retries += usize::from(slot.facts.is_retry);
+            }),
+            Account::Shared => {
+                let Some(name) = plugin.limits.shared.clone().filter(|_| plugin.limits.batch.is_none()) else { return };
+                let running = capacity.shared_usage(&name).running;
+                slot.shared_start = capacity.shared_account(&name).start(running, now);
+            }
         }
-        self.wake_waiting(None, now);
     }
 
-    pub fn shared_account(&mut self, name: &Arc<str>) -> &mut SharedAccount {
-        self.shared.entry(name.clone()).or_default()
-    }
-
-    pub(super) fn plugin(&mut self, name: &Arc<str>, limits: &PluginLimits, now: Instant) -> &mut PluginAccount<M> {
-        if let Some(shared) = &limits.shared {
-            self.shared.entry(shared.clone()).or_default();
-        }
-        let plugin = self.plugins.entry(name.clone()).or_insert_with(|| PluginAccount::new(now));
-        plugin.set_limits(PluginLimits { scaling: self.memory_budget.and(limits.scaling), ..limits.clone() }, now);
-        plugin
-    }
-
-    fn running_calls(&self) -> usize {
-        self.plugins.values().map(|plugin| plugin.calls_for(plugin.outboxes.total.running)).sum()
-    }
-
-    /// Returns how many of the relay's slots a plugin may add. Each other plugin that is idle keeps one.
-    pub(super) fn free_calls(&self, name: &str, at_most: usize) -> usize {
-        let used: usize = self.plugins.values().map(|plugin| plugin.calls_for(plugin.messages())).sum();
-        let free = self.calls_max.saturating_sub(used).min(at_most);
-        let busy_plugins = self.plugins.values().filter(|plugin| plugin.messages() > 0).count();
-        let own_slot = usize::from(self.plugins.get(name).is_none_or(|plugin| plugin.messages() == 0));
-        free.saturating_sub(self.plugin_count.saturating_sub(busy_plugins + own_slot)).max(own_slot.min(free))
-    }
-
-    pub fn shared_usage(&self, name: &str) -> SharedUsage {
-        let mut usage = SharedUsage::default();
-        for plugin in self.plugins.values().filter(|plugin| plugin.limits.shared.as_deref() == Some(name)) {
-            let (running, all) = match plugin.batch_load() {
-                Some(load) => {
-                    // A call that has started takes no more messages, however few it has.
-                    let waiting = load.messages.saturating_sub(plugin.batched_messages).div_ceil(load.per_call);
-                    (plugin.batch_calls, (plugin.batch_calls + waiting).min(load.concurrency))
+    /// A call that has sent nothing gets its token and its start time back.
+    pub fn finish<M>(self, capacity: &mut Capacity<M>, slot: &Slot, finished: Finished, now: Instant) {
+        let plugin = capacity.running_plugin(&slot.plugin);
+        match (self, finished.end()) {
+            // A fixed limit that is the bottleneck is shown to operators.
+            (Account::Relay, Some(_)) if now >= slot.started + WAITING_CALL => {
+                if plugin.outboxes.total.running >= plugin.slots() {
+                    plugin.full = Some((now, Restraint::PluginSetting));
+                } else if capacity.running_calls() + capacity.plugin_count > capacity.calls_max {
+                    capacity.running_plugin(&slot.plugin).full = Some((now, Restraint::RelaySetting));
                 }
-                None => (plugin.outboxes.total.running, plugin.messages()),
-            };
-            usage.running += running;
-            usage.upcoming += all.saturating_sub(running);
+            }
+            (Account::Plugin, _) => plugin.finish(slot, finished, now),
+            (Account::Rate, None) => {
+                plugin.bucket.iter_mut().for_each(|(bucket, _)| bucket.fill(bucket.rate().interval()))
+            }
+            (Account::Outbox, _) => plugin.outboxes.change(slot.facts.outbox, |account| {
+                account.running -= 1;
+                account.running_retries -= usize::from(slot.facts.is_retry);
+            }),
+            (Account::Shared, None) => {
+                if let Some((name, start)) = plugin.limits.shared.clone().zip(slot.shared_start.clone()) {
+                    capacity.shared_account(&name).refund(start);
+                }
+            }
+            (Account::Relay | Account::Rate | Account::Shared, _) => {}
         }
-        usage
-    }
-
-    /// Returns when every account lets one of the plugin's messages start, unless that takes a finished call.
-    fn next_start_of(&self, plugin: &PluginAccount<M>, now: Instant) -> Option<Instant> {
-        let at = plugin.next_start(now)?;
-        let running = plugin.outboxes.total.running;
-        if plugin.calls_for(running + 1) > plugin.calls_for(running) && self.running_calls() >= self.calls_max {
-            return None;
-        }
-        match plugin.limits.shared.as_ref().filter(|_| plugin.limits.batch.is_none()) {
-            Some(name) => Some(at.max(self.shared.get(name)?.next_start(self.shared_usage(name).running, now)?)),
-            None => Some(at),
-        }
-    }
-
-    /// Starts a message, if one can start. The plugin that has waited longest goes first.
-    pub fn start(&mut self, now: Instant) -> Option<Start<M>> {
-        let ready =
-            self.plugins.iter().filter(|(_, plugin)| self.next_start_of(plugin, now).is_some_and(|at| at <= now));
-        let (name, plugin) = ready.min_by_key(|(_, plugin)| plugin.outboxes.oldest_queued_at())?;
-        let name = name.clone();
-        let shared = plugin.limits.shared.clone().filter(|_| plugin.limits.batch.is_none());
-        let shared_start = shared.and_then(|shared| {
-            let running = self.shared_usage(&shared).running;
-            self.shared.get_mut(&shared)?.start(running, now)
-        });
-        let (Queued { message, since, .. }, slot) = self.plugins.get_mut(&name)?.start(name, now)?;
-        Some(Start { message, slot: Slot { shared_start, ..slot }, has_waited: since < now })
-    }
-
-    /// Starts a batch call. If its plugin's shared limit has no room, returns when to try again, if that is known.
-    pub fn start_batch(&mut self, name: &str, messages: usize, now: Instant) -> Result<(), Option<Instant>> {
-        if let Some(shared) = self.plugins.get(name).and_then(|plugin| plugin.limits.shared.clone()) {
-            let running = self.shared_usage(&shared).running;
-            let account = self.shared.entry(shared).or_default();
-            let at = account.next_start(running, now);
-            at.filter(|at| *at <= now).ok_or(at)?;
-            account.start(running, now);
-        }
-        let plugin = self.plugins.get_mut(name).ok_or(None)?;
-        plugin.batch_calls += 1;
-        plugin.batched_messages += messages;
-        Ok(())
-    }
-
-    pub fn finish_batch(&mut self, outbox: OutboxId, name: &str, messages: usize, now: Instant) {
-        if let Some(plugin) = self.plugins.get_mut(name) {
-            plugin.batch_calls -= 1;
-            plugin.batched_messages -= messages;
-            self.to_wake.extend(plugin.has_room(now).then_some(outbox));
-        }
-        self.wake_waiting(None, now);
-    }
-
-    pub fn finish(&mut self, slot: &Slot, finished: Finished, now: Instant) {
-        let end = if let Finished::Called(end) = finished { Some(end) } else { None };
-        if end.is_some() && now >= slot.started + WAITING_CALL {
-            self.note_fixed_limit(&slot.plugin, now);
-        }
-        let Some(plugin) = self.plugins.get_mut(&slot.plugin) else { return };
-        plugin.finish(slot, end, now);
-        if !matches!(finished, Finished::NotCalled) {
-            plugin.prefetch.call_ended();
-        }
-        if end.is_none() {
-            plugin.refund_rate();
-            let shared = plugin.limits.shared.as_ref().and_then(|name| self.shared.get_mut(name));
-            shared.zip(slot.shared_start.clone()).into_iter().for_each(|(shared, start)| shared.refund(start));
-        }
-        // The settle of such a result claims its key's next message, or else wakes the outbox. Other retries may be waiting for
-        // the slot of a retry.
-        let needs_no_claim = slot.facts.may_have_successor
-            && !slot.facts.is_retry
-            && end == Some(CallEnd::Success)
-            && plugin.allows_successors(slot.facts.outbox, now);
-        if plugin.has_room(now) {
-            self.wake_waiting(None, now);
-            self.to_wake.extend((!needs_no_claim).then_some(slot.facts.outbox));
-        }
-    }
-
-    /// Notes a fixed limit that is the bottleneck.
-    fn note_fixed_limit(&mut self, name: &str, now: Instant) {
-        let is_relay_full = self.running_calls() + self.plugin_count > self.calls_max;
-        let Some(plugin) = self.plugins.get_mut(name) else { return };
-        if plugin.outboxes.total.running >= plugin.slots() {
-            plugin.full = Some((now, Restraint::PluginSetting));
-        } else if is_relay_full {
-            plugin.full = Some((now, Restraint::RelaySetting));
-        }
-    }
-
-    /// Bounds a plugin's automatic slots by what the others leave.
-    pub(super) fn update_headroom(&mut self, name: &str) {
-        let Some(scaling) = self.plugins.get(name).and_then(|plugin| plugin.limits.scaling) else { return };
-        let mut slots = self.calls_max.saturating_sub(UNGROWN_SLOTS);
-        let mut memory = self.memory_budget.unwrap_or(0);
-        for (_, other) in self.plugins.iter().filter(|(other, plugin)| ***other != *name && plugin.messages() > 0) {
-            let instance_bytes = other.limits.scaling.map_or(0, |scaling| scaling.instance_bytes);
-            slots = slots.saturating_sub(other.slots());
-            memory = memory.saturating_sub(instance_bytes * other.slots() as u64);
-        }
-        let instances = usize::try_from(memory / scaling.instance_bytes.max(1)).unwrap_or(usize::MAX);
-        if let Some(plugin) = self.plugins.get_mut(name) {
-            plugin.automatic.headroom = Headroom { slots, instances, deadline: scaling.deadline };
-        }
-    }
-
-    /// Wakes the outboxes that wait for any account, since a slot that one plugin frees may be what another lacks.
-    pub fn wake_waiting(&mut self, except: Option<OutboxId>, now: Instant) {
-        for plugin in self.plugins.values_mut() {
-            self.to_wake.extend(plugin.outboxes.next_to_claim(None).filter(|_| plugin.has_room(now)));
-        }
-        let refused = self.shared.values().flat_map(SharedAccount::refused_outboxes);
-        self.to_wake.extend(refused.filter(|outbox| Some(*outbox) != except));
-    }
-
-    /// Returns when a message can start or has to be released, if nothing else happens until then.
-    pub fn next_event(&self, now: Instant) -> Option<Instant> {
-        let of_plugin = |plugin: &PluginAccount<M>| {
-            let stale_at = plugin.outboxes.oldest_queued_at().map(|since| since + QUEUED_FOR_MAX);
-            earlier(stale_at, self.next_start_of(plugin, now))
-        };
-        self.plugins.values().filter_map(of_plugin).min()
-    }
-
-    /// Gives up the messages that have waited in memory for too long.
-    pub fn release_stale(&mut self, now: Instant) {
-        for plugin in self.plugins.values_mut() {
-            let stale = plugin.outboxes.remove(|queued| now >= queued.since + QUEUED_FOR_MAX);
-            self.to_release.extend(stale.into_iter().map(|queued| Released::Stale(queued.message)));
-        }
-        if !self.to_release.is_empty() {
-            self.wake_waiting(None, now);
-        }
-    }
-
-    pub fn join(&mut self) -> OutboxId {
-        self.outbox_count += 1;
-        self.last_outbox += 1;
-        self.last_outbox
-    }
-
-    /// Forgets an outbox that has stopped.
-    pub fn leave(&mut self, outbox: OutboxId, now: Instant) {
-        self.outbox_count -= 1;
-        self.line_up(outbox, &[], false, now);
-        self.end_reservation(outbox, now);
-        self.plugins.values_mut().for_each(|plugin| plugin.outboxes.leave(outbox));
-    }
-
-    /// Gives up all waiting messages of an outbox that stops.
-    pub fn stop(&mut self, outbox: OutboxId, now: Instant) {
-        let is_own = |queued: &Queued<M>| queued.facts.outbox == outbox;
-        for plugin in self.plugins.values_mut() {
-            let queued = plugin.outboxes.remove(is_own).into_iter().map(|queued| queued.message);
-            self.to_release.extend(queued.map(Released::Stopped));
-            plugin.outboxes.line_up(outbox, None);
-        }
-        self.shared.values_mut().for_each(|shared| shared.set_due(outbox, None, std::iter::empty(), now));
-        self.wake_waiting(None, now);
     }
 }
 
-pub(super) fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
-    one.min(other).or(one).or(other)
+/// Returns how much a plugin can take of what the relay has `free`. Once its slots are full, it may prefetch.
+fn plugin_room<M>(plugin: &mut PluginAccount<M>, free: Room, reach: Reach, now: Instant) -> Room {
+    let slots = plugin.slots();
+    let room = match plugin.batch_load() {
+        Some(_) if plugin.limits.batch.is_none() => Room::default(),
+        Some(load) => Room { idle: load.room(free.idle), prefetch: 0 },
+        None => {
+            let idle = slots.saturating_sub(plugin.messages()).min(free.idle);
+            let prefetch_max = plugin.prefetch_max(now);
+            let prefetch = (slots + prefetch_max).saturating_sub(plugin.messages() + idle);
+            let is_worthwhile = plugin.messages() + idle >= slots && prefetch >= claim_min(prefetch_max);
+            Room { idle, prefetch: if is_worthwhile { prefetch.min(free.prefetch) } else { 0 } }
+        }
+    };
+    if reach == Reach::Careful { room.at_most(slots) } else { room }
+}
+
+/// Returns one outbox's part of a plugin's room.
+fn outbox_room<M>(plugin: &mut PluginAccount<M>, outbox: OutboxId, room: Room, now: Instant) -> Room {
+    let has_turn = plugin.outboxes.next_to_claim(Some(outbox)) == Some(outbox);
+    let room = if has_turn { room } else { Room::default() };
+    let prefetch_max = plugin.prefetch_max(now);
+    if let Some(load) = plugin.batch_load() {
+        room.at_most(load.per_call)
+    } else if prefetch_max == 0 {
+        // It splits the slots with those in line, and leaves one more share for a newcomer in case its claim hangs.
+        let spare = usize::from(plugin.slots() >= SPARE_SLOT_FROM && plugin.outboxes.of(outbox).claimed() > 0);
+        let idle = room.idle.min(plugin.slots().saturating_sub(plugin.messages() + spare));
+        Room { idle: (idle / (plugin.outboxes.others_in_line(outbox) + 2)).max(idle.min(1)), prefetch: 0 }
+    } else if has_backlog(plugin, outbox) || plugin.messages() > 2 * prefetch_max {
+        // Backlogs take turns, because large claims are cheaper.
+        Room { prefetch: room.prefetch.min(prefetch_max.div_ceil(2)), ..room }
+    } else {
+        // A small claim needs no turn, since a fast plugin gets to it soon.
+        Room { prefetch: plugin.slots() - room.idle, ..room }
+    }
+}
+
+pub(super) fn has_backlog<M>(plugin: &PluginAccount<M>, outbox: OutboxId) -> bool {
+    plugin.outboxes.of(outbox).last_claim >= plugin.slots()
 }

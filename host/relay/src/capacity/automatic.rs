@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::pacing::{Caller, Turn, TurnRequest};
 use outboxd_core::concurrency::{CONCURRENCY_MAX, CONCURRENCY_START, Call, CallEnd, Headroom, Limit, Restraint};
-use outboxd_core::failure::{Dependency, retry_slots};
+use outboxd_core::failure::{Dependency, SlotUse};
 use outboxd_core::pacing::Line;
 
 /// A new message doesn't wait in its slot for a server whose calls take this long.
@@ -49,9 +49,9 @@ impl Server {
     }
 
     fn room(&self, is_retry: bool, now: Instant) -> usize {
-        let (limit, _) = self.limit.get(now);
-        let room = limit.saturating_sub(self.limit.running());
-        if is_retry { room.min(retry_slots(limit).saturating_sub(self.retries)) } else { room }
+        let (slots, _) = self.limit.get(now);
+        let room = slots.saturating_sub(self.limit.running());
+        if is_retry { room.min(SlotUse { slots, retries: self.retries }.retry_room()) } else { room }
     }
 }
 

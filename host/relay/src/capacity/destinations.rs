@@ -6,7 +6,7 @@ use outboxd_base::plugins::pacing::{Caller, Turn, TurnRequest};
 use outboxd_core::failure::Dependency;
 use outboxd_core::pacing::{Line, Paces};
 
-use super::accounts::Capacity;
+use super::calls::Capacity;
 
 /// What a line of held-back messages can take.
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,7 +24,7 @@ pub struct LineRoom {
 impl<M> Capacity<M> {
     /// Also returns whether the call has freed its slot.
     pub fn take_turn(&mut self, caller: &Caller, request: TurnRequest, now: Instant) -> (Turn, bool) {
-        let plugin = self.plugins.get_mut(&caller.plugin).expect("a running plugin has an account");
+        let plugin = self.running_plugin(&caller.plugin);
         let moved = if plugin.moves_calls() { plugin.automatic.move_call(caller, request, now) } else { Ok(false) };
         let has_moved = match moved {
             Ok(has_moved) => has_moved,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use outboxd_core::EndpointStanding;
+use outboxd_core::concurrency::CallEnd;
 
 /// Identifies an outbox within one relay.
 pub type OutboxId = u64;
@@ -37,4 +38,20 @@ pub struct Slot {
     /// Its endpoint is failing, and such endpoints already have their share of the slots. It must not be sent.
     pub is_over_share: bool,
     pub(super) shared_start: Option<std::ops::Range<Instant>>,
+}
+
+/// How a message left its slot.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Finished {
+    Called(CallEnd),
+    NotCalled,
+    /// Its call was ended, because it has to wait for its destination.
+    HeldBack,
+}
+
+impl Finished {
+    /// Returns `None` if the plugin has sent nothing.
+    pub(super) fn end(self) -> Option<CallEnd> {
+        if let Finished::Called(end) = self { Some(end) } else { None }
+    }
 }

@@ -2,17 +2,17 @@
 //!
 //! ```text
 //! reserve   sets slots aside for a claim (reserve.rs)
-//! start     takes a claimed message from its queue, if each of its accounts has room
-//! finish    returns its slot
+//! start     takes a claimed message from its queue (calls.rs)
+//! finish    returns its slot (calls.rs)
 //! ```
 //!
-//! The accounts are the relay's, a [`plugin`]'s, each of its [`outboxes`]' and a [`shared`] limit's. A plugin's health and
-//! [`automatic`] concurrency only set their limits. A settle can claim too, if [`successors`] admits that. A call's
-//! [`destinations`] are known only once it runs.
+//! Each step goes through all [`accounts`]. A plugin's health and [`automatic`] concurrency only set their limits. A settle
+//! can claim too, if [`successors`] admits that. A call's [`destinations`] are known only once it runs.
 
 mod accounts;
 mod automatic;
 mod batches;
+mod calls;
 mod destinations;
 mod held_back;
 mod message;
@@ -27,7 +27,8 @@ mod successors;
 #[cfg(test)]
 mod tests;
 
-pub use accounts::{Capacity, Finished, Released, Start};
+pub use accounts::Reach;
+pub use calls::{Capacity, Released, Start};
 pub use destinations::LineRoom;
-pub use message::{Facts, OutboxId, Slot};
-pub use reserve::{Demand, Grant, Plan, Reach};
+pub use message::{Facts, Finished, OutboxId, Slot};
+pub use reserve::{Demand, Grant, Plan};

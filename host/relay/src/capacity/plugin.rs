@@ -1,17 +1,16 @@
-//! One plugin's account: its slots, the shares of retries and failing endpoints, and its rate limit.
+//! One plugin's slots, with the shares of retries and failing endpoints, and its rate limit.
 
-use std::sync::Arc;
 use std::time::Instant;
 
-use outboxd_base::plugins::{Account, PluginLimits};
-use outboxd_core::concurrency::{CONCURRENCY_START, CallEnd, Restraint};
-use outboxd_core::failure::retry_slots;
+use outboxd_base::plugins::{Bottleneck, PluginLimits};
+use outboxd_core::concurrency::{CONCURRENCY_START, Restraint};
+use outboxd_core::failure::SlotUse;
 use outboxd_core::{Bucket, EndpointCalls};
 
 use super::automatic::{AutomaticSlots, Moved};
 use super::batches::{BatchLoad, BatchSize};
 use super::held_back::HeldBack;
-use super::message::{OutboxId, Queued, Slot};
+use super::message::{Finished, OutboxId, Queued, Slot};
 use super::outboxes::Outboxes;
 use super::prefetch::{Prefetch, claim_min};
 use super::retries::{ClaimShare, OddSlot};
@@ -33,12 +32,12 @@ pub(super) struct PluginAccount<M> {
     pub batched_messages: usize,
     endpoint_calls: EndpointCalls,
     /// The rate limit's token bucket, and when it was last refilled.
-    bucket: Option<(Bucket, Instant)>,
+    pub bucket: Option<(Bucket, Instant)>,
     odd_slot: OddSlot,
     /// When a call last ended while a fixed limit was reached.
     pub full: Option<(Instant, Restraint)>,
     /// When its due messages were last refused, and by whom.
-    pub refused: Option<(Instant, Account)>,
+    pub refused: Option<(Instant, Bottleneck)>,
 }
 
 impl<M> PluginAccount<M> {
@@ -92,8 +91,7 @@ impl<M> PluginAccount<M> {
             return self.own_slots;
         }
         // After automatic slots were lowered, the retries in flight would leave none for first attempts.
-        let excess = self.own_retries().saturating_sub(retry_slots(self.own_slots));
-        self.own_slots + self.moved().calls + excess
+        self.own_slots + self.moved().calls + self.own_use().excess_retries()
     }
 
     /// Returns whether each of its servers has a limit of its own. Only pacing sees where a call goes.
@@ -105,9 +103,8 @@ impl<M> PluginAccount<M> {
         if self.limits.scaling.is_some() { self.automatic.moved(self.own_slots) } else { Moved::default() }
     }
 
-    /// Returns how many of its own slots run retries.
-    fn own_retries(&self) -> usize {
-        self.outboxes.total.running_retries - self.moved().retries
+    fn own_use(&self) -> SlotUse {
+        SlotUse { slots: self.own_slots, retries: self.outboxes.total.running_retries - self.moved().retries }
     }
 
     /// Returns how many messages are running, queued or being claimed.
@@ -144,19 +141,19 @@ impl<M> PluginAccount<M> {
 
     /// Returns the token bucket as it is once the messages that are queued or being claimed have started.
     pub fn bucket_after_claims(&self, now: Instant) -> Option<Bucket> {
-        self.bucket(self.messages() - self.outboxes.total.running, now)
+        self.bucket_after(self.messages() - self.outboxes.total.running, now)
     }
 
-    fn bucket(&self, upcoming: usize, now: Instant) -> Option<Bucket> {
+    pub fn bucket_after(&self, starts: usize, now: Instant) -> Option<Bucket> {
         let (mut bucket, filled) = self.bucket?;
         bucket.fill(now.saturating_duration_since(filled));
-        (0..upcoming).for_each(|_| bucket.take());
+        (0..starts).for_each(|_| bucket.take());
         Some(bucket)
     }
 
     /// Sets slots aside for an outbox's claim, and returns the retries' share of them.
     pub fn reserve(&mut self, outbox: OutboxId, slots: usize, now: Instant) -> ClaimShare {
-        let retries = self.own_retries() + self.outboxes.total.queued_retries;
+        let retries = self.own_use().retries + self.outboxes.total.queued_retries;
         let mut share = self.odd_slot.divide(self.messages() - self.moved().calls, retries, slots, now);
         share.is_optional &= self.limits.batch.is_none();
         self.outboxes.change(outbox, |account| {
@@ -166,8 +163,8 @@ impl<M> PluginAccount<M> {
         share
     }
 
-    fn may_retry(&self) -> bool {
-        self.batch.is_some() || self.own_retries() < retry_slots(self.own_slots)
+    pub fn may_retry(&self) -> bool {
+        self.batch.is_some() || self.own_use().retry_room() > 0
     }
 
     pub fn push(&mut self, queued: Queued<M>) {
@@ -177,50 +174,25 @@ impl<M> PluginAccount<M> {
         self.outboxes.push(queued, self.slots());
     }
 
-    /// Returns when its own limits let a waiting message start, unless that takes a finished call.
-    pub fn next_start(&self, now: Instant) -> Option<Instant> {
-        let total = self.outboxes.total;
-        let has_queued = total.queued > if self.may_retry() { 0 } else { total.queued_retries };
-        let has_slot = self.limits.batch.is_some() || total.running < self.slots();
-        (has_queued && has_slot).then(|| self.bucket(0, now).map_or(now, |bucket| now + bucket.until_next()))
-    }
-
-    /// Starts the message that [`PluginAccount::next_start`] allows now.
-    pub fn start(&mut self, plugin: Arc<str>, now: Instant) -> Option<(Queued<M>, Slot)> {
-        let queued = self.outboxes.pop(self.may_retry())?;
-        let facts = queued.facts;
-        self.starts += 1;
-        self.bucket = self.bucket(1, now).map(|bucket| (bucket, now));
-        self.outboxes.change(facts.outbox, |account| {
-            account.running += 1;
-            account.running_retries += usize::from(facts.is_retry);
-        });
+    /// Counts a call, and returns whether its endpoint is over the failing endpoints' share.
+    pub fn start(&mut self, slot: &Slot, now: Instant) -> bool {
+        self.automatic.start(slot.number, slot.facts.has_lost_lease, now);
         let slots = if self.moves_calls() { self.automatic.ceiling() } else { self.own_slots };
-        let is_over_share = facts.endpoint.is_some_and(|standing| !self.endpoint_calls.start(standing, slots, now));
-        self.automatic.start(self.starts, facts.has_lost_lease, now);
-        Some((queued, Slot { plugin, facts, number: self.starts, started: now, is_over_share, shared_start: None }))
+        slot.facts.endpoint.is_some_and(|standing| !self.endpoint_calls.start(standing, slots, now))
     }
 
-    /// `end` is `None` if the plugin sent nothing.
-    pub fn finish(&mut self, slot: &Slot, end: Option<CallEnd>, now: Instant) {
+    pub fn finish(&mut self, slot: &Slot, finished: Finished, now: Instant) {
         if let Some(standing) = slot.facts.endpoint.filter(|_| !slot.is_over_share) {
             self.endpoint_calls.end(standing);
         }
-        self.automatic.finish(slot.number, slot.facts.is_retry, end.filter(|_| self.limits.scaling.is_some()), now);
+        let end = finished.end().filter(|_| self.limits.scaling.is_some());
+        self.automatic.finish(slot.number, slot.facts.is_retry, end, now);
         self.update_slots(now);
-        self.outboxes.change(slot.facts.outbox, |account| {
-            account.running -= 1;
-            account.running_retries -= usize::from(slot.facts.is_retry);
-        });
         if slot.facts.is_retry {
             self.odd_slot.retry_ended(now - slot.started, now);
         }
-    }
-
-    /// Returns the token of a call that sent nothing.
-    pub fn refund_rate(&mut self) {
-        if let Some((bucket, _)) = &mut self.bucket {
-            bucket.fill(bucket.rate().interval());
+        if finished != Finished::NotCalled {
+            self.prefetch.call_ended();
         }
     }
 }

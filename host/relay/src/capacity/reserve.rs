@@ -7,26 +7,14 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Instant;
 
-use outboxd_base::plugins::{Account, PluginLimits};
+use outboxd_base::plugins::{Bottleneck, PluginLimits};
 use outboxd_core::{Lane, Order};
 
-use super::accounts::{Capacity, earlier};
+use super::accounts::{Account, Reach, Request, Room, has_backlog};
+use super::calls::{Capacity, earlier};
 use super::message::OutboxId;
-use super::plugin::PluginAccount;
-use super::prefetch::{AHEAD_MAX, claim_min};
+use super::prefetch::AHEAD_MAX;
 use super::retries::ClaimShare;
-
-/// A plugin with at least this concurrency keeps its last slot for an outbox that has no call in flight.
-const SPARE_SLOT_FROM: usize = 4;
-
-/// Which messages a claim may take, and how many.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
-    /// Any message, but no more per plugin than its concurrency.
-    Careful,
-    /// As many as each plugin's throughput justifies, but only messages whose lease has never expired.
-    Prefetch,
-}
 
 /// A plugin's due topics in one outbox, oldest due first.
 pub struct Demand {
@@ -79,23 +67,6 @@ fn split(slots: usize, topics: usize) -> impl Iterator<Item = u32> {
         .map(move |index| u32::try_from(slots / topics + usize::from(index < slots % topics)).unwrap_or(u32::MAX))
 }
 
-/// A number of messages to claim.
-#[derive(Clone, Copy, Default)]
-struct Room {
-    idle: usize,
-    prefetch: usize,
-}
-
-impl Room {
-    fn all(self) -> usize {
-        self.idle + self.prefetch
-    }
-
-    fn at_most(self, most: usize) -> Room {
-        Room { idle: self.idle.min(most), prefetch: self.prefetch.min(most.saturating_sub(self.idle)) }
-    }
-}
-
 impl<M> Capacity<M> {
     /// Divides the free slots, at most `calls_max`, among the plugins with due messages. They stay reserved until their
     /// messages are queued, or until [`Capacity::end_reservation`].
@@ -123,31 +94,32 @@ impl<M> Capacity<M> {
 
         let mut plan = Plan::default();
         for (_, Demand { plugin: name, topics, .. }) in due {
-            let (room, account) = self.room(outbox, &name, calls_max, reach, now);
+            let (room, bottleneck) = self.room(&Request { outbox, plugin: &name, calls_max, reach, now });
             let Some(plugin) = self.plugins.get_mut(&name) else { continue };
             let is_refused = room.all() == 0;
             if let Some((limit, shared)) =
                 plugin.limits.shared.as_ref().and_then(|limit| Some((limit, self.shared.get_mut(limit)?)))
             {
                 plan.has_shared_limit |= shared.problem(limit).is_none();
-                if !matches!(account, Account::Shared { .. }) {
+                if !matches!(bottleneck, Bottleneck::Shared { .. }) {
                     shared.satisfy(outbox, &name, !is_refused);
                 }
             }
-            match &account {
-                Account::Shared { problem: Some(problem), .. } => {
-                    if plugin.refused.replace((now, account.clone())).is_none_or(|(_, before)| before != account) {
+            match &bottleneck {
+                Bottleneck::Shared { problem: Some(problem), .. } => {
+                    if plugin.refused.replace((now, bottleneck.clone())).is_none_or(|(_, before)| before != bottleneck)
+                    {
                         plan.new_problems.push((name, problem.clone()));
                     }
                     // An outbox that got in line would keep `run --once` waiting.
                     continue;
                 }
-                Account::Shared { .. } => plan.waits_for_shared_limit = true,
-                Account::Rate if plugin.outboxes.next_to_claim(Some(outbox)) == Some(outbox) => {
+                Bottleneck::Shared { .. } => plan.waits_for_shared_limit = true,
+                Bottleneck::Rate if plugin.outboxes.next_to_claim(Some(outbox)) == Some(outbox) => {
                     let allowed_at = plugin.bucket_after_claims(now).map(|bucket| now + bucket.until_next());
                     plan.allowed_at = earlier(plan.allowed_at, allowed_at);
                 }
-                Account::Rate | Account::Relay | Account::Plugin => {}
+                Bottleneck::Rate | Bottleneck::Relay | Bottleneck::Plugin => {}
             }
             // A careful claim is capped for crash suspects, so a backlog keeps its place in line.
             let takes_more = plugin.prefetch_max(now) > 0 || plugin.limits.batch.is_some();
@@ -157,8 +129,8 @@ impl<M> Capacity<M> {
             }
             if is_refused {
                 // Any plugin's successor would take a slot of the relay that these messages wait for.
-                let waits_for_relay = account == Account::Relay;
-                plugin.refused = Some((now, account));
+                let waits_for_relay = bottleneck == Bottleneck::Relay;
+                plugin.refused = Some((now, bottleneck));
                 for (_, plugin) in self.plugins.iter_mut().filter(|(other, _)| waits_for_relay || **other == name) {
                     plugin.outboxes.change(outbox, |account| account.drained_at = None);
                 }
@@ -174,46 +146,14 @@ impl<M> Capacity<M> {
         plan
     }
 
-    /// Returns the least that any account lets an outbox claim for a plugin. If that is nothing, the account is the one that
-    /// refuses.
-    fn room(
-        &mut self,
-        outbox: OutboxId,
-        name: &Arc<str>,
-        calls_max: usize,
-        reach: Reach,
-        now: Instant,
-    ) -> (Room, Account) {
-        let unbatched = self.plugins.values().filter(|plugin| plugin.limits.batch.is_none());
-        let prefetched = unbatched.map(|plugin| plugin.messages().saturating_sub(plugin.slots())).sum();
-        let free = Room { idle: self.free_calls(name, calls_max), prefetch: AHEAD_MAX.saturating_sub(prefetched) };
-        let shared = self.plugins.get(name).and_then(|plugin| plugin.limits.shared.clone());
-        let shared = shared.map(|limit| (self.shared_usage(&limit), limit));
-        let Some(plugin) = self.plugins.get_mut(name) else { return (Room::default(), Account::Plugin) };
-
-        let mut room = plugin_room(plugin, free, reach, now);
-        let mut account = if free.idle == 0 { Account::Relay } else { Account::Plugin };
-        if let Some(bucket) = plugin.bucket_after_claims(now) {
-            room = room.at_most(bucket.whole());
-            if bucket.whole() == 0 {
-                account = Account::Rate;
-            }
+    /// Returns the least that any account lets an outbox claim for a plugin. If that is nothing, the bottleneck is why.
+    fn room(&mut self, request: &Request) -> (Room, Bottleneck) {
+        let mut room = Room { idle: request.calls_max, prefetch: AHEAD_MAX };
+        let mut bottleneck = None;
+        for account in Account::ALL {
+            bottleneck = account.limit(self, request, &mut room).or(bottleneck);
         }
-        if self.outbox_count > 1 {
-            room = outbox_room(plugin, outbox, room, now);
-        }
-        if let Some((usage, limit)) = shared
-            && let Some(shared) = self.shared.get(&limit)
-        {
-            let calls = shared.claimable(name, usage, plugin.prefetch.finished_per_claim(), now);
-            if calls == 0 && room.all() > 0 {
-                account = Account::Shared { problem: shared.problem(&limit), name: limit };
-            }
-            let per_call =
-                plugin.batch_load().map(|load| load.per_call).or(plugin.limits.batch.map(|batch| batch.count));
-            room = room.at_most(calls.saturating_mul(per_call.unwrap_or(1)));
-        }
-        (room, account)
+        (room, bottleneck.unwrap_or(Bottleneck::Plugin))
     }
 
     /// Frees the reserved slots that no message has taken.
@@ -235,46 +175,4 @@ impl<M> Capacity<M> {
             }
         }
     }
-}
-
-/// Returns how much a plugin can take of what the relay has `free`. Once its slots are full, it may prefetch.
-fn plugin_room<M>(plugin: &mut PluginAccount<M>, free: Room, reach: Reach, now: Instant) -> Room {
-    let slots = plugin.slots();
-    let room = match plugin.batch_load() {
-        Some(_) if plugin.limits.batch.is_none() => Room::default(),
-        Some(load) => Room { idle: load.room(free.idle), prefetch: 0 },
-        None => {
-            let idle = slots.saturating_sub(plugin.messages()).min(free.idle);
-            let prefetch_max = plugin.prefetch_max(now);
-            let prefetch = (slots + prefetch_max).saturating_sub(plugin.messages() + idle);
-            let is_worthwhile = plugin.messages() + idle >= slots && prefetch >= claim_min(prefetch_max);
-            Room { idle, prefetch: if is_worthwhile { prefetch.min(free.prefetch) } else { 0 } }
-        }
-    };
-    if reach == Reach::Careful { room.at_most(slots) } else { room }
-}
-
-/// Returns one outbox's part of a plugin's room.
-fn outbox_room<M>(plugin: &mut PluginAccount<M>, outbox: OutboxId, room: Room, now: Instant) -> Room {
-    let has_turn = plugin.outboxes.next_to_claim(Some(outbox)) == Some(outbox);
-    let room = if has_turn { room } else { Room::default() };
-    let prefetch_max = plugin.prefetch_max(now);
-    if let Some(load) = plugin.batch_load() {
-        room.at_most(load.per_call)
-    } else if prefetch_max == 0 {
-        // It splits the slots with those in line, and leaves one more share for a newcomer in case its claim hangs.
-        let spare = usize::from(plugin.slots() >= SPARE_SLOT_FROM && plugin.outboxes.of(outbox).claimed() > 0);
-        let idle = room.idle.min(plugin.slots().saturating_sub(plugin.messages() + spare));
-        Room { idle: (idle / (plugin.outboxes.others_in_line(outbox) + 2)).max(idle.min(1)), prefetch: 0 }
-    } else if has_backlog(plugin, outbox) || plugin.messages() > 2 * prefetch_max {
-        // Backlogs take turns, because large claims are cheaper.
-        Room { prefetch: room.prefetch.min(prefetch_max.div_ceil(2)), ..room }
-    } else {
-        // A small claim needs no turn, since a fast plugin gets to it soon.
-        Room { prefetch: plugin.slots() - room.idle, ..room }
-    }
-}
-
-fn has_backlog<M>(plugin: &PluginAccount<M>, outbox: OutboxId) -> bool {
-    plugin.outboxes.of(outbox).last_claim >= plugin.slots()
 }

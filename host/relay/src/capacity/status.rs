@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use outboxd_base::plugins::{PluginConcurrency, PluginStatus};
 use outboxd_core::concurrency::Restraint;
 
-use super::accounts::Capacity;
+use super::calls::Capacity;
 use super::message::OutboxId;
 use super::outboxes::OutboxAccount;
 use super::plugin::PluginAccount;

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::accounts::Capacity;
+use super::calls::Capacity;
 use super::message::OutboxId;
 use super::plugin::PluginAccount;
 

@@ -1,7 +1,7 @@
 use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::pacing::{Caller, Turn, TurnRequest};
-use outboxd_base::plugins::{Account, PluginLimits, Scaling};
+use outboxd_base::plugins::{Bottleneck, PluginLimits, Scaling};
 use outboxd_core::concurrency::CallEnd;
 use outboxd_core::failure::Dependency;
 use outboxd_core::pacing::Destination;
@@ -72,7 +72,7 @@ impl Relay {
         self.start();
     }
 
-    fn waits_for(&mut self) -> Option<Account> {
+    fn waits_for(&mut self) -> Option<Bottleneck> {
         self.capacity.statuses(self.now).remove(0).waits_for
     }
 }
@@ -120,7 +120,7 @@ fn a_busy_plugin_leaves_a_slot_for_each_idle_one() {
     relay.add("hung", 5, false);
 
     assert_eq!([relay.claimable("hung"), relay.claimable("shop")], [0, 1]);
-    assert_eq!(relay.waits_for(), Some(Account::Relay));
+    assert_eq!(relay.waits_for(), Some(Bottleneck::Relay));
 }
 
 #[test]
@@ -191,7 +191,7 @@ fn a_rate_limits_claims_and_starts_and_a_corrected_one_applies_at_once() {
 
     assert_eq!((relay.running.len(), relay.capacity.next_event(relay.now)), (3, Some(relay.now + 34 * MS)));
     assert_eq!(relay.plan("shop", Reach::Prefetch).allowed_at, Some(relay.now + 67 * MS));
-    assert_eq!(relay.waits_for(), Some(Account::Rate));
+    assert_eq!(relay.waits_for(), Some(Bottleneck::Rate));
     relay.limits.rate = Rate::per_second(100.0);
     assert_eq!(relay.claimable("shop"), 9);
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metrics::{Gauge, gauge};
-use outboxd_base::plugins::{Account, PluginStatus, Plugins};
+use outboxd_base::plugins::{Bottleneck, PluginStatus, Plugins};
 use tokio_util::sync::CancellationToken;
 
 const EXPORT_EVERY: Duration = Duration::from_secs(5);
@@ -18,7 +18,7 @@ pub async fn export_limits_until(plugins: Arc<dyn Plugins>, end: CancellationTok
                 gauge!("outboxd_plugin_concurrency", "plugin" => plugin.clone()).set(concurrency.limit as f64);
                 current.push(gauge!("outboxd_plugin_concurrency_cause", "plugin" => plugin.clone(), "cause" => concurrency.restraint.as_str()));
             }
-            if let Some(Account::Shared { name, problem }) = waits_for {
+            if let Some(Bottleneck::Shared { name, problem }) = waits_for {
                 let cause = if problem.is_some() { "unavailable" } else { "reached" };
                 current.push(gauge!("outboxd_shared_limit_waiting", "plugin" => plugin.clone(), "limit" => name, "cause" => cause));
             }

@@ -60,6 +60,9 @@ pub struct Exchange {
     /// Stored instead of a status and a response that the entry has too.
     #[serde(skip_serializing_if = "is_default")]
     pub same: bool,
+    /// Only in a summary, for a whole response that another exchange follows. Its headers may decide what is sent next.
+    #[serde(skip_serializing_if = "is_default")]
+    pub response_headers: Headers,
     /// Only in a full record.
     #[serde(skip_serializing_if = "is_default")]
     pub content: Option<Box<Content>>,
@@ -189,8 +192,13 @@ impl Transcript {
 }
 
 impl Exchange {
+    pub fn response_headers(&self) -> &Headers {
+        self.content.as_ref().map_or(&self.response_headers, |content| &content.response_headers)
+    }
+
     pub fn drop_content(&mut self) {
         self.content_cut |= self.content.take().is_some();
+        self.cut |= !std::mem::take(&mut self.response_headers).is_empty();
     }
 
     pub fn drop_response(&mut self) {
@@ -216,17 +224,17 @@ impl Exchange {
         // A delivered webhook has only its request line, in which no escape is longer than two bytes.
         if let Exchange { to, broker: None, failure: None, response: None, content: None, .. } = self
             && to.len() <= SHORT_LINE_BYTES
+            && self.response_headers.is_empty()
         {
             return FIXED_BYTES + 2 * to.len() + masks;
         }
         let failure = self.failure.iter().flat_map(|failure| [&failure.kind, &failure.error]);
         let texts = failure.chain([&self.to]).chain(&self.broker).chain(&self.response);
-        let content =
-            self.content.as_deref().map_or(0, |Content { key, id, headers, body, response_headers, .. }| {
-                let headers = headers.iter().chain(response_headers).flat_map(|(name, value)| [name, value]);
-                FIXED_BYTES + json_bytes(headers.chain(key).chain(id).chain(body))
-            });
-        FIXED_BYTES + json_bytes(texts) + masks + content
+        let header_bytes = |headers: &Headers| json_bytes(headers.iter().flat_map(|(name, value)| [name, value]));
+        let content = self.content.as_deref().map_or(0, |Content { key, id, headers, body, .. }| {
+            FIXED_BYTES + header_bytes(headers) + json_bytes(key.iter().chain(id).chain(body))
+        });
+        FIXED_BYTES + json_bytes(texts) + header_bytes(self.response_headers()) + masks + content
     }
 }
 

@@ -110,7 +110,7 @@ impl Playback {
             _ => exchange.to.clone(),
         };
         self.replies.push((line, reply));
-        let has_cut_header = exchange.content.iter().flat_map(|content| &content.response_headers).any(is_cut_header);
+        let has_cut_header = exchange.response_headers().iter().any(is_cut_header);
         self.are_cut.push(exchange.cut || exchange.content_cut || has_cut_header);
     }
 
@@ -169,14 +169,12 @@ fn reply(status: u16, exchange: &Exchange) -> Value {
         closed.as_ref().unwrap_or(stored).replace(MASK, STAND_IN)
     });
     let mut reply = json!({ "status": status, "body": body });
-    let Some(content) = &exchange.content else {
-        // Many clients parse JSON only if the response declares it.
-        if status < 300 && body.as_deref().is_some_and(is_json) {
-            reply["headers"]["content-type"] = json!("application/json");
-        }
-        return reply;
-    };
-    for (name, value) in content.response_headers.iter().filter(|(name, _)| !DROPPED_HEADERS.contains(&name.as_str())) {
+    let headers = exchange.response_headers();
+    // Many clients parse JSON only if the response declares it.
+    if exchange.content.is_none() && headers.is_empty() && status < 300 && body.as_deref().is_some_and(is_json) {
+        reply["headers"]["content-type"] = json!("application/json");
+    }
+    for (name, value) in headers.iter().filter(|(name, _)| !DROPPED_HEADERS.contains(&name.as_str())) {
         reply["headers"][name.replace(MASK, STAND_IN)] = json!(value.replace(MASK, STAND_IN));
     }
     reply

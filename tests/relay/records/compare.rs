@@ -87,14 +87,15 @@ fn the_steps_before_a_dead_letters_checkpoint_are_compared() {
 }
 
 #[test]
-fn a_request_that_depends_on_an_unrecorded_header_is_never_the_same() {
-    let old = "if ((await fetch(url, { method: 'POST' })).headers.get('x-next')) o.post(url, { total: data });";
+fn a_summary_has_the_headers_that_a_later_request_depends_on() {
+    let old = "const next = (await fetch(url, { method: 'POST' })).headers.get('x-next');
+        if (next === 'page2') o.post(url, { total: data }, { 'if-match': next ?? '*' });";
     let (stage, _target) = past_of(old, json!({}));
 
-    assert_contains(
-        &compare(&stage, &old.replace("total", "sum"), 1),
-        &["3 not compared: the old version doesn't make all"],
-    );
+    compare(&stage, old, 0);
+    assert_contains(&compare(&stage, &old.replace("total", "sum"), 1), &["0 same, 3 different"]);
+    let other_header = old.replace("next ??", "null ??");
+    assert_contains(&compare(&stage, &other_header, 1), &["header.if-match` differs in 3 of 3", "page2"]);
 }
 
 #[test]

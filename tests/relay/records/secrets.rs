@@ -112,7 +112,8 @@ fn no_fetched_credential_is_kept_and_every_id_of_the_payload_is_readable() {
     for listed in list(&stage, &["--limit", "100"]) {
         let message = stage.show(listed["id"].as_str().unwrap());
         let payload: Value = serde_json::from_str(message["payload"].as_str().unwrap()).unwrap();
-        let record = message["records"][0]["exchanges"].to_string();
+        // On a busy machine, a release may come first.
+        let record = message["records"].as_array().unwrap().last().unwrap()["exchanges"].to_string();
         let recorded = if message["topic"] == "full" { 4 } else { 2 };
         for id in payload["ids"].as_array().unwrap().iter().take(recorded) {
             assert_contains(&record, &[id.as_str().unwrap()]);

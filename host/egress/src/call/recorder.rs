@@ -11,7 +11,7 @@ use outboxd_core::{Claim, MessageId};
 
 use super::budget::CallEgress;
 use super::idempotency::SentKeys;
-use super::request_record::{Record, header_texts, split_origin};
+use super::request_record::{Position, Record, header_texts, split_origin};
 use super::send_record::SendRecord;
 
 /// The most exchanges of a call. Each of its messages adds one.
@@ -55,6 +55,7 @@ impl Transcripts {
         let exchanges = std::mem::take(&mut self.shared.exchanges);
         let has_one_destination = exchanges.windows(2).all(|pair| pair[0].to == pair[1].to);
         for mut exchange in exchanges {
+            exchange.drop_content();
             exchange.drop_response();
             exchange.sent = None;
             exchange.failure.iter_mut().for_each(|failure| failure.error.clear());
@@ -151,14 +152,19 @@ impl CallEgress {
         if self.is_stored_with_several() {
             row_ids.extend(self.messages().map(|message| (message.shown_id(), message.id)));
         }
-        let is_only = entries.len() == 1;
+        let count = entries.len();
         let redactor = RecordRedactor::new(&self.redactor, self.only_claim().map(|claim| &claim.message));
         for (index, (step, entry)) in entries.into_iter().enumerate() {
+            let position = match count {
+                1 => Position::Only,
+                _ if index + 1 == count => Position::Last,
+                _ => Position::Earlier,
+            };
             let (exchange, owner) = match entry {
                 Entry::Request { record, is_for_endpoint } => (
                     Exchange {
                         endpoint: is_for_endpoint,
-                        ..record.exchange(&redactor, &self.gateway.lines, has_failed, is_only)
+                        ..record.exchange(&redactor, &self.gateway.lines, has_failed, position)
                     },
                     None,
                 ),

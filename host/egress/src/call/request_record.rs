@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use http::header::LOCATION;
 use http::{HeaderMap, Method, StatusCode};
 use outboxd_base::redact::{MASK, RecordRedactor, Redactor};
-use outboxd_core::transcript::{Content, Exchange, Failure, RESPONSE_BYTES_MIN, truncate};
+use outboxd_core::transcript::{Content, Exchange, Failure, Headers, RESPONSE_BYTES_MIN, truncate};
 use outboxd_core::{Claim, request_line, safe_text};
 use parking_lot::Mutex;
 
@@ -42,15 +42,17 @@ pub(crate) struct Record {
     response: Mutex<KeptBody>,
     /// The redacted start of the response. Only read it when the call has ended.
     excerpt: OnceLock<String>,
-    /// The `Location` of a redirect.
-    location: OnceLock<String>,
-    /// Only in a full record.
-    headers: Option<Box<Mutex<Headers>>>,
+    /// The request's, and only in a full record.
+    headers: Option<Headers>,
+    response_headers: OnceLock<HeaderMap>,
 }
 
-struct Headers {
-    request: Vec<(String, String)>,
-    response: Vec<(String, String)>,
+/// Where an exchange is among those of its call.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Position {
+    Only,
+    Last,
+    Earlier,
 }
 
 impl Record {
@@ -66,16 +68,16 @@ impl Record {
             body: Mutex::default(),
             response: Mutex::default(),
             excerpt: OnceLock::new(),
-            location: OnceLock::new(),
             headers: None,
+            response_headers: OnceLock::new(),
         }
     }
 
     /// With `kept`, it is a full record.
-    pub(super) fn set_headers(&mut self, headers: &HeaderMap, kept: Option<Vec<(String, String)>>) {
+    pub(super) fn set_headers(&mut self, headers: &HeaderMap, kept: Option<Headers>) {
         self.key = Key::of(self.method.as_str(), headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())));
         self.body.get_mut().compression = Compression::of(headers);
-        self.headers = kept.map(|request| Box::new(Mutex::new(Headers { request, response: Vec::new() })));
+        self.headers = kept;
     }
 
     pub(crate) fn lacks_body(&self) -> bool {
@@ -122,18 +124,16 @@ impl Record {
     pub(crate) fn keep_head(&self, status: StatusCode, headers: &HeaderMap) {
         self.end(Ok(Some(status)));
         self.response.lock().compression = Compression::of(headers);
-        if let Some(location) = headers.get(LOCATION).filter(|location| status.is_redirection() && !location.is_empty())
-        {
-            self.location.get_or_init(|| String::from_utf8_lossy(location.as_bytes()).into_owned());
-        }
-        if let Some(kept) = &self.headers {
-            kept.lock().response = header_texts(headers).collect();
-        }
+        self.response_headers.get_or_init(|| headers.clone());
     }
 
     /// Masks a redirect's `Location` like the URL of a request, since it often repeats that URL or adds a login token.
     pub(super) fn location(&self, redactor: &RecordRedactor<'_>) -> Option<String> {
-        let location = redactor.text(self.location.get()?);
+        let location = self.response_headers.get()?.get(LOCATION)?;
+        if location.is_empty() || !matches!(self.status(), Some(300..400)) {
+            return None;
+        }
+        let location = redactor.text(&String::from_utf8_lossy(location.as_bytes()));
         let (slashes, url) = location.split_at(if location.starts_with("//") { 2 } else { 0 });
         Some(safe_text(&format!("{slashes}{}", redactor.request_line("", url).trim_start()), LINE_BYTES_MAX))
     }
@@ -198,20 +198,20 @@ impl Record {
         RecordRedactor::new(&self.redactor, self.claim.as_ref().map(|claim| &claim.message))
     }
 
-    /// `has_failed` is about the whole attempt, and `is_only` says that it has no other exchange.
+    /// `has_failed` is about the whole attempt.
     pub(super) fn exchange(
         &self,
         redactor: &RecordRedactor<'_>,
         lines: &Lines,
         has_failed: bool,
-        is_only: bool,
+        position: Position,
     ) -> Exchange {
         let status = self.status();
         let is_brief = matches!(status, Some(..300)) && !has_failed && self.headers.is_none();
         let kept_max = if self.headers.is_some() { BODY_BYTES_MAX } else { FAILED_BYTES_MAX };
         let response = match status {
             None => Redacted::default(),
-            Some(_) if is_brief && is_only => self.excerpt_for_record(redactor),
+            Some(_) if is_brief && position == Position::Only => self.excerpt_for_record(redactor),
             Some(_) => self.response.lock().content(kept_max).redacted(redactor),
         };
         let sent = self.body.lock().public_checksum(self.payload(), |text| redactor.text(text) == text);
@@ -224,11 +224,14 @@ impl Record {
             response: response.text,
             masks: response.masks,
             cut: response.is_cut,
-            content: self.headers.as_ref().map(|headers| Box::new(self.content(&headers.lock(), redactor))),
+            content: self.headers.as_ref().map(|headers| Box::new(self.content(headers, redactor))),
             ..Exchange::default()
         };
         if is_brief {
             exchange.cut_response(RESPONSE_BYTES_MIN);
+        }
+        if position == Position::Earlier && exchange.content.is_none() && !exchange.cut {
+            exchange.response_headers = self.response_headers(redactor);
         }
         exchange
     }
@@ -245,13 +248,18 @@ impl Record {
     }
 
     fn content(&self, headers: &Headers, redactor: &RecordRedactor<'_>) -> Content {
-        let mut response_headers = content::headers(&headers.response, redactor);
-        response_headers.extend(self.location(redactor).map(|location| (LOCATION.to_string(), location)));
         Content {
-            headers: Vec::from_iter(content::headers(&headers.request, redactor)),
-            response_headers: Vec::from_iter(response_headers),
+            headers: Vec::from_iter(content::headers(headers, redactor)),
+            response_headers: self.response_headers(redactor),
             ..self.body.lock().sent(self.payload(), redactor)
         }
+    }
+
+    fn response_headers(&self, redactor: &RecordRedactor<'_>) -> Headers {
+        let received = Vec::from_iter(self.response_headers.get().into_iter().flat_map(header_texts));
+        let mut headers = content::headers(&received, redactor);
+        headers.extend(self.location(redactor).map(|location| (LOCATION.to_string(), location)));
+        Vec::from_iter(headers)
     }
 
     fn failure(&self, redactor: &RecordRedactor<'_>) -> Option<Box<Failure>> {

@@ -13,6 +13,7 @@ use outboxd_core::transcript::Transcript;
 use outboxd_core::{Admission, BatchLimits, Claim, Order, Outcome, Rate, RetryPolicy, Routing};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use self::pacing::{CallPacing, Paced};
 // cargo-semver-checks considers a trait sealed if a hidden module exports it too.
@@ -52,6 +53,8 @@ pub struct CallControl {
     pub pacing: Option<Arc<CallPacing>>,
     /// Set if the plugin has batches. The relay sees only their messages otherwise, and its limits count calls.
     pub batch_gate: Option<Arc<dyn BatchGate>>,
+    /// Its tracker counts the messages of the same claim that have not yet joined a batch.
+    pub joining: Option<TaskTrackerToken>,
 }
 
 /// Admits the calls of a plugin with batches.
@@ -78,6 +81,8 @@ pub struct CallResult {
     pub paced: Paced,
     /// The most messages in the message's next batch, if it has to be smaller.
     pub batch_max: Option<usize>,
+    /// Its tracker counts the results of the same batch that the relay has not yet taken.
+    pub returning: Option<TaskTrackerToken>,
 }
 
 impl From<Handled> for CallResult {
@@ -90,6 +95,7 @@ impl From<Handled> for CallResult {
             had_effects: true,
             paced: Paced::No,
             batch_max: None,
+            returning: None,
         }
     }
 }

@@ -14,6 +14,7 @@ use outboxd_core::failure::Past;
 use outboxd_core::{BatchLimits, Bisection, Blame, Claim, Outcome, Reason, Target, one_line};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::called::Called;
 use super::version::Version;
@@ -31,6 +32,7 @@ pub(super) struct Member {
     pub(super) past: Past,
     pub(super) control: CallControl,
     pub(super) respond: oneshot::Sender<Called>,
+    pub(super) returning: TaskTrackerToken,
     /// The retry of a whole batch that would have used its last attempt. It stands if the search gives up.
     pub(super) last_retry: Option<Box<(Judged, Arc<Report>)>>,
 }
@@ -276,17 +278,17 @@ impl Member {
             _ => call.log.clone().filter(|_| count == 1),
         };
         CallResult {
-            handled,
             contacts: call.contacts.clone(),
             log,
             transcript: call.transcripts.of(self.claim.message.id),
             had_effects: call.had_effects,
             paced: call.paced,
-            batch_max: None,
+            ..handled.into()
         }
     }
 
-    pub(super) fn respond(self, called: Called) {
+    pub(super) fn respond(self, mut called: Called) {
+        called.result.returning = Some(self.returning);
         // The attempt is gone only if the relay is.
         self.respond.send(called).ok();
     }

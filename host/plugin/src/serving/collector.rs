@@ -11,8 +11,9 @@ use outboxd_base::plugins::CallControl;
 use outboxd_core::failure::{Previous, SlotUse};
 use outboxd_core::{BatchLimits, Blame, Claim, Order, Outcome, Reason};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore, oneshot, watch};
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use super::batch_delivery::{Member, deliver};
 use super::called::Called;
@@ -21,9 +22,6 @@ use crate::runtime::Sandbox;
 
 /// The relay claims for full batches. Smaller ones could keep its slots, and their leases, for hours.
 const SHRUNKEN_WAIT_MAX: Duration = Duration::from_secs(5);
-
-/// The messages of one claim join a batch within this time of each other.
-const JOINS_WITHIN: Duration = Duration::from_millis(2);
 
 /// What the messages of a batch have in common. Retries stay apart, since they may be what makes a call fail or hang.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -49,25 +47,32 @@ pub(super) struct Collector {
 
 #[derive(Default)]
 struct Batch {
-    /// The members and their bytes. Locked only while [`Collector::open`] is.
-    members: Mutex<(Vec<Member>, usize)>,
+    /// Locked only while [`Collector::open`] is.
+    members: Mutex<Members>,
     /// Ends the wait for more messages.
     ready: Notify,
-    /// When the first of its ordered messages is `wait` old. Their keys' next messages can't join, and wait for this batch.
-    ordered_due_at: watch::Sender<Option<tokio::time::Instant>>,
+    results: TaskTracker,
+}
+
+#[derive(Default)]
+struct Members {
+    all: Vec<Member>,
+    bytes: usize,
+    /// When the oldest ordered message is `wait` old. Its key's next messages can't join, and wait for this batch.
+    ordered_due_at: Option<tokio::time::Instant>,
 }
 
 impl Batch {
-    /// Waits until an ordered message is due and no more messages are joining.
-    async fn ordered_is_due(&self) {
-        let mut joins = self.ordered_due_at.subscribe();
-        loop {
-            let due_at = *joins.borrow_and_update();
-            let quiet_for = due_at.map_or(Duration::MAX, |at| (at - tokio::time::Instant::now()).max(JOINS_WITHIN));
-            if tokio::time::timeout(quiet_for, joins.changed()).await.is_err() {
-                return;
-            }
+    /// Ends the wait at `due_at`, but not before the messages that were `claimed` together have joined.
+    async fn end_wait_at(self: Arc<Self>, due_at: tokio::time::Instant, claimed: Option<TaskTracker>) {
+        // A timer takes up to a millisecond, even if it has expired.
+        if due_at > tokio::time::Instant::now() {
+            tokio::time::sleep_until(due_at).await;
         }
+        if let Some(claimed) = claimed {
+            claimed.wait().await;
+        }
+        self.ready.notify_one();
     }
 }
 
@@ -94,56 +99,68 @@ impl Collector {
         previous: &Previous,
         control: CallControl,
     ) -> Called {
-        let (respond, response) = oneshot::channel();
         let count_max = self.limits.count_for(
             claim.attempt,
             self.version.manifest.retry.max_attempts,
             previous.carryover.batch_max,
         );
         let kind = Kind { outbox: control.outbox.clone(), is_retry: previous.past.is_retry, count_max };
-        let member = Member { claim: claim.clone(), past: previous.past.clone(), control, respond, last_retry: None };
-        self.join(kind, member, previous.age);
-        response.await.unwrap_or_else(|_| {
+        self.join(kind, claim, previous, control).await.unwrap_or_else(|_| {
             let error = "outboxd itself failed during a batch, please report it".into();
             Called::without_call(Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host })
         })
     }
 
-    fn join(self: &Arc<Self>, kind: Kind, member: Member, age: Duration) {
-        let size = member.claim.message.bytes();
+    fn join(
+        self: &Arc<Self>,
+        kind: Kind,
+        claim: &Arc<Claim>,
+        previous: &Previous,
+        mut control: CallControl,
+    ) -> oneshot::Receiver<Called> {
+        let joining = control.joining.take();
+        let size = claim.message.bytes();
         let mut open = self.open.lock();
         let close = |open: &mut HashMap<Kind, Arc<Batch>>| {
             if let Some(batch) = open.remove(&kind) {
                 batch.ready.notify_one();
             }
         };
-        if open.get(&kind).is_some_and(|batch| batch.members.lock().1 + size > self.limits.bytes) {
+        if open.get(&kind).is_some_and(|batch| batch.members.lock().bytes + size > self.limits.bytes) {
             close(&mut open);
         }
         let batch = open.entry(kind.clone()).or_insert_with(|| {
-            let (batch, wait) = (Arc::<Batch>::default(), member.control.batch_wait.clone());
-            let wait_max = member.control.batch_gate.as_ref().map_or(Duration::MAX, |gate| gate.fill_wait_max());
-            let wait = wait.map(|until| (self.limits.wait.min(wait_max), until));
+            let batch = Arc::<Batch>::default();
+            batch.results.close();
+            let wait_max = control.batch_gate.as_ref().map_or(Duration::MAX, |gate| gate.fill_wait_max());
+            let wait = control.batch_wait.clone().map(|until| (self.limits.wait.min(wait_max), until));
             self.sandbox.threads().spawn(self.clone().run(kind.clone(), batch.clone(), wait));
             batch
         });
-        if member.control.batch_wait.is_none() {
+        if control.batch_wait.is_none() {
             batch.ready.notify_one();
         }
-        if matches!(member.claim.order, Order::ByKey { .. }) && member.claim.message.key.is_some() {
-            let due_at = tokio::time::Instant::now() + self.limits.wait.saturating_sub(age);
-            batch.ordered_due_at.send_modify(|first| *first = Some(first.map_or(due_at, |first| first.min(due_at))));
+        let mut members = batch.members.lock();
+        let due_at = tokio::time::Instant::now() + self.limits.wait.saturating_sub(previous.age);
+        let is_ordered = matches!(claim.order, Order::ByKey { .. }) && claim.message.key.is_some();
+        if is_ordered && members.ordered_due_at.is_none_or(|first| due_at < first) {
+            members.ordered_due_at = Some(due_at);
+            let claimed = joining.as_ref().map(|joining| joining.task_tracker().clone());
+            self.sandbox.threads().spawn(batch.clone().end_wait_at(due_at, claimed));
         }
-        let is_full = {
-            let (members, bytes) = &mut *batch.members.lock();
-            members.push(member);
-            *bytes += size;
-            // The relay claims only as many messages of the usual size as fit.
-            members.len() >= self.limits.fitting(bytes.div_ceil(members.len())).min(kind.count_max)
-        };
+        let (respond, response) = oneshot::channel();
+        let returning = batch.results.token();
+        let past = previous.past.clone();
+        members.all.push(Member { claim: claim.clone(), past, control, respond, returning, last_retry: None });
+        members.bytes += size;
+        // The relay claims only as many messages of the usual size as fit.
+        let count = members.all.len();
+        let is_full = count >= self.limits.fitting(members.bytes.div_ceil(count)).min(kind.count_max);
+        drop(members);
         if is_full {
             close(&mut open);
         }
+        response
     }
 
     /// Delivers a batch once it is full or has waited long enough. It keeps growing until a call is free. `wait` ends with its
@@ -155,7 +172,6 @@ impl Collector {
                 () = until.cancelled() => {}
                 () = tokio::time::sleep(wait) => {}
                 () = batch.ready.notified() => {}
-                () = batch.ordered_is_due() => {}
             }
         }
         let patience = if kind.count_max < self.limits.count { SHRUNKEN_WAIT_MAX } else { Duration::MAX };
@@ -186,6 +202,6 @@ impl Collector {
         if open.get(kind).is_some_and(|open| Arc::ptr_eq(open, batch)) {
             open.remove(kind);
         }
-        std::mem::take(&mut batch.members.lock().0)
+        std::mem::take(&mut batch.members.lock().all)
     }
 }

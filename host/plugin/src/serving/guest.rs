@@ -85,7 +85,7 @@ impl Guest {
                 let transcript = report.transcripts.shared;
                 let Report { contacts, log, had_effects, paced, .. } = report;
                 Called {
-                    result: CallResult { handled, contacts, log, transcript, had_effects, paced, batch_max: None },
+                    result: CallResult { contacts, log, transcript, had_effects, paced, ..handled.into() },
                     evidence,
                 }
             }

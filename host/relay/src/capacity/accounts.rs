@@ -22,6 +22,8 @@ pub enum Reach {
     Careful,
     /// As many as each plugin's throughput justifies, but only messages whose lease has never expired.
     Prefetch,
+    /// The same for a settle's claim, which is cheap however small it is.
+    Successors,
 }
 
 /// An outbox's request to claim a plugin's messages.
@@ -80,7 +82,7 @@ impl Account {
                 *room = room.at_most(tokens);
                 return (tokens == 0).then_some(Bottleneck::Rate);
             }
-            Account::Outbox if capacity.outbox_count <= 1 => {}
+            Account::Outbox if capacity.outbox_count <= 1 || reach == Reach::Successors => {}
             Account::Outbox => *room = outbox_room(capacity.plugins.get_mut(name)?, outbox, *room, now),
             Account::Shared => {
                 let (name, plugin) = capacity.plugins.get_key_value(name)?;
@@ -176,7 +178,8 @@ fn plugin_room<M>(plugin: &mut PluginAccount<M>, free: Room, reach: Reach, now: 
             let idle = slots.saturating_sub(plugin.messages()).min(free.idle);
             let prefetch_max = plugin.prefetch_max(now);
             let prefetch = (slots + prefetch_max).saturating_sub(plugin.messages() + idle);
-            let is_worthwhile = plugin.messages() + idle >= slots && prefetch >= claim_min(prefetch_max);
+            let is_large = prefetch >= claim_min(prefetch_max) || reach == Reach::Successors;
+            let is_worthwhile = plugin.messages() + idle >= slots && is_large;
             Room { idle, prefetch: if is_worthwhile { prefetch.min(free.prefetch) } else { 0 } }
         }
     };

@@ -183,7 +183,8 @@ impl<M> Capacity<M> {
         if let Some(plugin) = self.plugins.get_mut(name) {
             plugin.batch_calls -= 1;
             plugin.batched_messages -= messages;
-            self.to_wake.extend(plugin.has_room(now).then_some(outbox));
+            let has_waiting = !plugin.allows_successors(outbox, now);
+            self.to_wake.extend((has_waiting && plugin.has_room(now)).then_some(outbox));
         }
         self.wake_waiting(None, now);
     }

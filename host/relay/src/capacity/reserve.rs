@@ -147,7 +147,7 @@ impl<M> Capacity<M> {
     }
 
     /// Returns the least that any account lets an outbox claim for a plugin. If that is nothing, the bottleneck is why.
-    fn room(&mut self, request: &Request) -> (Room, Bottleneck) {
+    pub(super) fn room(&mut self, request: &Request) -> (Room, Bottleneck) {
         let mut room = Room { idle: request.calls_max, prefetch: AHEAD_MAX };
         let mut bottleneck = None;
         for account in Account::ALL {

@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::accounts::{Reach, Request};
 use super::calls::Capacity;
 use super::message::OutboxId;
 use super::plugin::PluginAccount;
@@ -17,8 +18,8 @@ impl<M> PluginAccount<M> {
     pub(super) fn allows_successors(&self, outbox: OutboxId, now: Instant) -> bool {
         let is_drained = self.outboxes.of(outbox).drained_at.is_some_and(|at| now < at + DRAINED_FOR);
         let has_waiting = self.outboxes.others_in_line(outbox) > 0;
-        // Only a claim takes start times, or fills a batch.
-        let needs_claim = self.limits.rate.is_some() || self.limits.shared.is_some() || self.limits.batch.is_some();
+        // Only a claim takes start times.
+        let needs_claim = self.limits.rate.is_some() || self.limits.shared.is_some();
         is_drained && !has_waiting && !needs_claim
     }
 }
@@ -35,13 +36,15 @@ impl<M> Capacity<M> {
     /// Returns whether `count` successors of a plugin's messages may be claimed. Their slots are not reserved, or a frozen database
     /// would keep them from other outboxes. At worst, the successors queue behind the messages of a claim.
     pub fn admits_successors(&mut self, outbox: OutboxId, name: &str, count: usize, now: Instant) -> bool {
-        let free_calls = self.free_calls(name, usize::MAX);
-        let Some(plugin) = self.plugins.get_mut(name) else { return false };
-
+        let Some(plugin) = self.plugins.get_mut(name).filter(|plugin| plugin.allows_successors(outbox, now)) else {
+            return false;
+        };
         // The outbox's own claim in flight has reserved all that was free, and is expected to find little.
-        let messages = plugin.messages() - plugin.outboxes.of(outbox).reserved + count;
-        let calls = plugin.calls_for(messages).saturating_sub(plugin.calls_for(plugin.messages()));
-        let has_room = messages <= plugin.slots() + plugin.prefetch_max(now) && calls <= free_calls;
-        has_room && plugin.allows_successors(outbox, now)
+        let reserved = plugin.outboxes.of(outbox).reserved;
+        plugin.outboxes.change(outbox, |account| account.reserved -= reserved);
+        let (room, _) =
+            self.room(&Request { outbox, plugin: name, calls_max: usize::MAX, reach: Reach::Successors, now });
+        self.running_plugin(name).outboxes.change(outbox, |account| account.reserved += reserved);
+        room.all() >= count
     }
 }

@@ -88,8 +88,8 @@ impl Attempts {
     ///
     /// A message of a batch has no `buffer_slot` until after its call. Otherwise a few hung batches would fill the buffer and
     /// stop all plugins. Claims still pause while the buffer is full.
-    pub async fn attempt(self: &Arc<Self>, leased: Leased, route: &Route, worker: &Worker<Leased>) -> Finished {
-        let mut attempted = self.call(&leased, route, worker).await;
+    pub async fn attempt(self: &Arc<Self>, mut leased: Leased, route: &Route, worker: &Worker<Leased>) -> Finished {
+        let mut attempted = self.call(&mut leased, route, worker).await;
         if let Paced::HeldBack(line) = attempted.result.paced {
             metrics::counter!("outboxd_held_back_total", "plugin" => route.plugin.clone()).increment(1);
             let due_in = self.slots.all.with(|capacity, now| capacity.hold_back(&route.plugin, line, now));
@@ -145,8 +145,9 @@ impl Attempts {
     }
 
     /// Calls the plugin. Every failure is returned as an outcome.
-    async fn call(&self, leased: &Leased, route: &Route, worker: &Worker<Leased>) -> Attempted {
-        let Leased { claim, previous, lease, .. } = leased;
+    async fn call(&self, leased: &mut Leased, route: &Route, worker: &Worker<Leased>) -> Attempted {
+        let joining = leased.joining.take();
+        let Leased { claim, previous, lease, .. } = &*leased;
         let not_called = |outcome| Attempted::not_called(Handled::new(outcome), Some(route));
         if self.stopping.is_cancelled() {
             return not_called(host_fault(Reason::Interrupted, STOPPED.into()));
@@ -199,6 +200,7 @@ impl Attempts {
             batch_wait: can_fill_batch.then(|| self.stopping.clone()),
             pacing: pacing.map(Arc::new),
             batch_gate,
+            joining,
         };
         let result = route.handler.attempt(claim, previous, call).await;
         let took = started.elapsed();
@@ -270,7 +272,7 @@ impl Attempts {
             }
             _ => Vec::new(),
         };
-        let CallResult { handled, log, transcript, .. } = result;
+        let CallResult { handled, log, transcript, returning, .. } = result;
         let carryover = if wait.is_some() { carryover } else { Carryover::default() };
         let note = Some(Note { wait, carryover, events, log, transcript }).filter(|note| *note != Note::default());
         let record = AttemptRecord {
@@ -294,7 +296,9 @@ impl Attempts {
         });
         let slot = Slot::Buffer { _permit: buffer_slot };
         let holds = Holds { give_up_at: until + self.settle_grace, slot, _suspect_permit: suspect_permit, publishing };
-        self.results.submit(PendingResult { settlement, note, holds, flush_at: self.flush_at(claim.order, worker) });
+        let flush_at = self.flush_at(claim.order, worker);
+        let siblings = returning.as_ref().map(|returning| returning.task_tracker().clone());
+        self.results.submit(PendingResult { settlement, note, holds, flush_at, siblings });
     }
 
     /// Returns the batch size at which a result is written without waiting for more.
@@ -326,6 +330,8 @@ pub struct Leased {
     pub suspect_permit: Option<OwnedSemaphorePermit>,
     /// Set if it has already waited for a slot in the result buffer.
     pub buffer_slot: Option<OwnedSemaphorePermit>,
+    /// See [`CallControl::joining`].
+    pub joining: Option<TaskTrackerToken>,
     pub _running: TaskTrackerToken,
 }
 

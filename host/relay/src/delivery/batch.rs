@@ -7,6 +7,7 @@ use outboxd_store::StoreError;
 use outboxd_store::delivery::{DeliveryStore, Note, Notes, Settled, Successors};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
 use tracing::warn;
 
 use super::locked::Locked;
@@ -23,6 +24,8 @@ pub struct PendingResult {
     pub holds: Holds,
     /// The batch size at which this result is written without lingering.
     pub flush_at: usize,
+    /// Counts the results of the same batch call that are still to come.
+    pub siblings: Option<TaskTracker>,
 }
 
 /// A result's deadline, and the permits that are released with it.

@@ -14,6 +14,7 @@ use outboxd_core::{
 use outboxd_store::delivery::Notes;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 
 use super::attempt::{Attempts, Leased, STOPPED, host_fault};
@@ -62,7 +63,7 @@ impl Attempts {
             let (give_up_at, slot) =
                 (requested_at + self.settle_grace, Slot::Buffer { _permit: self.results.buffer_slot().await });
             let holds = Holds { give_up_at, slot, _suspect_permit: None, publishing: None };
-            self.results.submit(PendingResult { settlement, note: None, holds, flush_at: FLUSH_AT });
+            self.results.submit(PendingResult { settlement, note: None, holds, flush_at: FLUSH_AT, siblings: None });
         }
     }
 
@@ -86,12 +87,18 @@ impl Attempts {
             requested_at,
             suspect_permit,
             buffer_slot: None,
+            joining: None,
             _running: self.running.token(),
         }
     }
 
     /// Queues messages for their plugins, and starts those that can start.
-    fn enqueue(self: &Arc<Self>, messages: Vec<Leased>) {
+    fn enqueue(self: &Arc<Self>, mut messages: Vec<Leased>) {
+        let claimed = TaskTracker::new();
+        claimed.close();
+        for message in &mut messages {
+            message.joining = message.route.as_ref().and_then(|route| route.limits.batch).map(|_| claimed.token());
+        }
         let mut unrouted = Vec::new();
         self.slots.all.update(|capacity, now| {
             for message in messages {

@@ -13,7 +13,7 @@ use outboxd_base::problems::Reports;
 use outboxd_core::Transition;
 use outboxd_store::delivery::DeliveryStore;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::batch::{Batch, PendingResult, Statement};
@@ -192,6 +192,11 @@ impl Queue {
                 () = std::future::ready(()) => {}
             }
             self.take(&mut ready);
+            // Results that are written apart would split their keys' next batch.
+            if let Some(siblings) = ready.last().and_then(|last| last.siblings.as_ref()) {
+                timeout(LINGER, siblings.wait()).await.ok();
+                self.take(&mut ready);
+            }
             if should_linger(&ready) {
                 tokio::select! {
                     () = sleep(LINGER) => {}
@@ -327,7 +332,7 @@ mod tests {
             let give_up_at = Instant::now() + Duration::from_secs(60);
             let slot = Slot::Buffer { _permit: results.buffer_slot().await };
             let holds = Holds { give_up_at, slot, _suspect_permit: None, publishing: None };
-            results.submit(PendingResult { settlement, note: None, holds, flush_at });
+            results.submit(PendingResult { settlement, note: None, holds, flush_at, siblings: None });
         }
     }
 }

@@ -40,6 +40,7 @@ mod endpoints;
 /// A database that is away, frozen, locked or read-only.
 mod faults;
 /// The switch for features that older relays would mishandle.
+mod exports;
 mod features;
 /// Order by key.
 mod keys;

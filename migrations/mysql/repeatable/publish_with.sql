@@ -10,7 +10,7 @@ create /*M! or replace */ procedure /*!80029 if not exists */ {procedure}(
     delay_ms bigint,
     expires_ms bigint
 )
-comment 'outboxd revision 17'
+comment 'outboxd revision 29'
 modifies sql data
 sql security invoker
 begin
@@ -54,15 +54,18 @@ begin
     end if;
     -- That was the caller's snapshot. Only a locking read shows whether the message still exists. Its entry in `published`
     -- is the lock that blocks least, but if the last entry was deleted, that lock would block every publisher.
-    -- Before MySQL 8.0.22 either lock needs privileges that a producer lacks.
-    if known_seq is not null then
-        select true into is_duplicate from {table} force index (published) where seq = known_seq limit 1
-        /*!80022 lock in share mode */ /*M! lock in share mode */;
-    elseif known_id is not null then
-        /*M!110602 set statement innodb_snapshot_isolation = off for */
-        select true into is_duplicate from {table} force index (primary) where id = known_id
-        /*!80022 lock in share mode */ /*M! lock in share mode */;
-    end if;
+    begin
+        -- Before MySQL 8.0.22 either lock needs privileges that a producer lacks, so the snapshot decides.
+        declare exit handler for 1142 set is_duplicate = true;
+        if known_seq is not null then
+            select true into is_duplicate from {table} force index (published) where seq = known_seq limit 1
+            lock in share mode;
+        elseif known_id is not null then
+            /*M!110602 set statement innodb_snapshot_isolation = off for */
+            select true into is_duplicate from {table} force index (primary) where id = known_id
+            lock in share mode;
+        end if;
+    end;
     if is_duplicate then
         set message_id = known_id;
     else

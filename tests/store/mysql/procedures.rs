@@ -44,7 +44,7 @@ impl Released {
         let producer = format!("producer_{}", database(&store));
         let (user, odd) = (format!("{producer}@localhost"), format!("`{producer}'s`@`%`"));
         let grants = format!(
-            "delete from outbox_versions where version in (-17, -18); create user {user}, {odd}; grant select, insert on outbox to {user};
+            "delete from outbox_versions where version in (-29, -18); create user {user}, {odd}; grant select, insert on outbox to {user};
              grant execute on procedure outbox_publish to {user}; grant execute on procedure outbox_publish_with to {user};
              grant alter routine on procedure outbox_publish_with to {odd} with grant option"
         );
@@ -247,4 +247,100 @@ async fn a_relay_starts_while_a_frozen_one_holds_the_migration_lock() {
     let started = tokio::time::timeout(Duration::from_secs(30), migrate(&store.options)).await;
 
     started.expect("it does not wait for the lock").unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn a_changed_body_is_reported_and_only_the_command_restores_it() {
+    let old = Released::new().await;
+    migrate_explicitly(&old.store.options).await.unwrap();
+    let printed = print_migrations(&old.store.options, Printed::Statements).unwrap();
+    let first = &printed[printed.find("create /*M! or replace */").unwrap()..printed.find("\nend;").unwrap()];
+    let edit = format!(
+        "drop procedure outbox_publish_with; {}\nend; grant execute on procedure outbox_publish_with to {}@localhost",
+        first.replace("lock in share mode", ""),
+        old.producer
+    );
+    old.store.execute(&edit).await.unwrap();
+    let grants = old.grants().await;
+
+    migrate(&old.store.options).await.unwrap();
+    assert_eq!(warning(&old.store.options).await, "procedure outbox_publish_with was changed");
+    let (_, procedures) = migrate_explicitly(&old.store.options).await.unwrap();
+
+    assert_eq!((procedures.installed, procedures.pending), (vec!["outbox_publish_with".to_owned()], None));
+    assert_eq!(warning(&old.store.options).await, "");
+    assert_eq!(old.grants().await, grants);
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn an_account_that_may_only_run_procedures_is_told_that_their_bodies_were_not_checked() {
+    let store = TestStore::mysql().await;
+    let (relay, name) = (user_of_the_docs(&store, "relay").await, database(&store));
+    store.execute(&format!("grant execute on {name}.* to relay_{name}@localhost")).await.unwrap();
+
+    let findings = outboxd_store::examine(&relay, Duration::MAX).await.unwrap();
+
+    assert!(findings.iter().any(|one| one.found.contains("cannot see whether their bodies")), "{findings:#?}");
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn an_export_without_its_comments_stops_before_it_changes_an_existing_outbox() {
+    let store = TestStore::mysql().await;
+    let printed = print_migrations(&store.options, Printed::Statements).unwrap();
+
+    let error = store.execute(&crate::exports::without_comments(&printed)).await.unwrap_err().to_string();
+
+    assert!(error.contains("stripComments:false"), "{error}");
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn an_export_creates_strict_procedures_and_restores_its_session() {
+    let store = TestStore::mysql().await;
+    let session = "json_array(@@sql_mode, @@character_set_client, @@character_set_results, @@collation_connection, @outboxd_mode is null)";
+    for (table, printed) in [("by_tool", Printed::Statements), ("by_client", Printed::Transaction)] {
+        let options = StoreOptions { table: TableName::parse(table).unwrap(), ..store.options.clone() };
+        let export = print_migrations(&options, printed).unwrap();
+        let script = format!(
+            "set names latin1, sql_mode = 'ANSI_QUOTES'; set @before = hex({session});\n{export}
+             create table {table}_session as select @before = hex({session}) as is_same;"
+        );
+
+        match printed {
+            Printed::Statements => run(&mut store.mysql_connection().await, &script).await,
+            Printed::Transaction => run_in_client(&store, &script),
+        }
+
+        let modes = format!(
+            "select distinct concat(sql_mode, ' ', is_same) from information_schema.routines, {table}_session
+             where routine_schema = database() and routine_name like '{table}%'"
+        );
+        let modes = texts(&mut store.mysql_connection().await, &modes).await;
+        assert_eq!(modes, ["STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION 1"]);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn procedures_without_their_comments_reuse_a_deleted_dedup_key_and_generate_secrets() {
+    let store = TestStore::mysql().await;
+    let options = StoreOptions { table: TableName::parse("bare").unwrap(), ..store.options.clone() };
+    let printed = print_migrations(&options, Printed::Statements).unwrap();
+    store.execute(&crate::exports::without_comments(&printed)).await.unwrap();
+    let publish = "call bare_publish_with('orders', '{}', null, null, 'order-7', null, null)";
+    let mut producer = store.mysql_connection().await;
+    run(&mut producer, &format!("begin; {publish}; commit; begin; select count(*) from bare")).await;
+    run(&mut store.mysql_connection().await, "delete from bare").await;
+
+    run(
+        &mut producer,
+        &format!("{publish}; call bare_endpoint_add('shop', 'https://shop.example/', null, null, null); commit"),
+    )
+    .await;
+
+    let found = "select concat(count(*), ' ', left(@outbox_endpoint_secret, 6)) from bare";
+    assert_eq!(texts(&mut producer, found).await, ["1 whsec_"]);
 }

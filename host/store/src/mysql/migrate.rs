@@ -243,6 +243,7 @@ pub(crate) fn print(table: &TableName, printed: Printed) -> String {
     let (tables, records) = (names.write_into(&tables), names.write_into(RECORD_PRINTED));
     let definitions = format!("{tables}\n{};\n\n{}\n{records}", views(table), procedures::definitions(table));
     let statements = format!("{};\n\n{definitions}{}", sql.versions.trim_end(), procedures::records(&sql, table));
+    let statements = procedures::in_own_mode(&sql, table, &statements);
     match printed {
         Printed::Statements => statements,
         Printed::Transaction => procedures::for_command_line(&statements),

@@ -265,10 +265,23 @@ fn problem(
 }
 
 /// Leaves out what migration tools and the clients' test helpers change: comments, spacing and quotes.
-fn essence(body: &str) -> String {
-    let code = body.lines().filter(|line| !line.trim().starts_with("--"));
-    let code = code.map(|line| line.split_once(&format!("/* {REVISION_MARK}")).map_or(line, |(before, _)| before));
-    code.flat_map(str::chars).filter(|character| !character.is_whitespace() && *character != '"').collect()
+pub(crate) fn essence(mut body: &str) -> String {
+    let mut code = String::new();
+    while let Some(first) = body.chars().next() {
+        // A string or a name may contain what looks like a comment.
+        let (start, end, is_code) = match body.as_bytes() {
+            [b'-', b'-', ..] => (2, "\n", false),
+            [b'/', b'*', ..] => (2, "*/", false),
+            [b'\'' | b'"' | b'`', ..] => (1, &body[..1], true),
+            _ => (first.len_utf8(), "", true),
+        };
+        let length = body[start..].find(end).map_or(body.len(), |at| start + at + end.len());
+        if is_code {
+            code.extend(body[..length].chars().filter(|character| !character.is_whitespace() && *character != '"'));
+        }
+        body = &body[length..];
+    }
+    code
 }
 
 /// Whether a routine's body names anything in the outbox's schema.

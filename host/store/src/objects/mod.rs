@@ -5,7 +5,7 @@
 
 mod comparison;
 
-pub(crate) use comparison::{Comparison, Found, Problem};
+pub(crate) use comparison::{Comparison, Found, Problem, essence};
 
 /// What quotes the body of a routine on PostgreSQL.
 const BODY_QUOTE: &str = "$outboxd_body$";

@@ -1,13 +1,9 @@
 begin
-        -- Each server reads one of the comments, except MariaDB before 10.10, which has no cryptographic source.
-        set new_secret = coalesce(
-            new_secret,
-            /*!80000 concat('whsec_', to_base64(random_bytes(24))), */
-            /*M!101000 concat('whsec_', to_base64(random_bytes(24))), */
-            null
-        );
-        if new_secret is null then
+        -- MariaDB before 10.10 has no cryptographic source, and looks for a stored function of this name.
+        declare exit handler for 1305, 1370
             signal sqlstate '0A000' set message_text = 'MariaDB before 10.10 cannot generate a secret; pass one, or use a client library';
+        if new_secret is null then
+            set new_secret = concat('whsec_', to_base64(random_bytes(24)));
         elseif length(new_secret) not between 8 and 255
             or new_secret collate utf8mb4_bin regexp '[^ -~]|^ | $'
         then

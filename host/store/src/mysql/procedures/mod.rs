@@ -1,15 +1,16 @@
 //! Installs and examines the stored procedures that producers call.
 //!
-//! They change without a new schema version. Each has its revision in its comment, and only an older one is replaced.
+//! They change without a new schema version. Each has its revision in its comment, and only an older or a changed one is replaced.
 
 mod script;
 
 use outboxd_core::TableName;
 
 use self::script::{PROCEDURES, Procedure, Script, comment_of, record};
-pub(super) use self::script::{definitions, for_command_line, records};
+pub(super) use self::script::{definitions, for_command_line, in_own_mode, records};
 use super::literal::{Sql, fill};
 use super::session::{Session, answer};
+use crate::objects::essence;
 use crate::text::Text;
 use crate::{Finding, PendingProcedures, Procedures, StoreError};
 
@@ -27,7 +28,11 @@ pub(super) enum Drops {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Condition {
     Current,
+    /// It has the current revision, and the account may not read its body.
+    Unreadable,
     Outdated,
+    /// It has the current revision, but another body.
+    Changed,
     /// A replacement stopped halfway, and the grants are still on their backup.
     Interrupted,
     Missing,
@@ -40,7 +45,8 @@ enum Condition {
 impl Condition {
     fn problem(self) -> Option<&'static str> {
         match self {
-            Condition::Current | Condition::Hidden => None,
+            Condition::Current | Condition::Unreadable | Condition::Hidden => None,
+            Condition::Changed => Some("was changed"),
             Condition::Outdated => Some("is outdated"),
             Condition::Interrupted => Some("was not replaced completely"),
             Condition::Missing => Some("is missing"),
@@ -58,13 +64,15 @@ pub(super) async fn examine(session: &mut Session<'_>, table: &TableName) -> Res
         problems.extend(condition.problem().map(|problem| format!("procedure {} {problem}", procedure.name(table))));
         if condition == Condition::Hidden {
             found = "up to date at the last migration; this account cannot see whether they still exist";
+        } else if condition == Condition::Unreadable {
+            found = "their revisions are up to date; this account cannot see whether their bodies were changed";
         }
     }
     let advice = "run \"outboxd migrate\" as the table's owner; this only affects producers that call the procedures";
     Ok(if problems.is_empty() { Finding::ok(CHECK, found) } else { Finding::warn(CHECK, problems.join(", "), advice) })
 }
 
-/// Creates missing procedures and replaces outdated ones, as far as this account can without losing a grant.
+/// Creates missing procedures and replaces outdated or changed ones, as far as this account can without losing a grant.
 pub(super) async fn install(
     session: &mut Session<'_>,
     table: &TableName,
@@ -77,23 +85,29 @@ pub(super) async fn install(
         let (script, name) = (Script::new(session.sql, table, procedure), procedure.name(table));
         let before = condition(session, table, procedure).await?;
         let replacement = match before {
-            Condition::Current => continue,
+            Condition::Current | Condition::Unreadable => continue,
+            // A starting relay repairs nothing.
+            Condition::Changed if drops == Drops::Never => continue,
             _ if is_mariadb => script.create(),
             Condition::Missing | Condition::Hidden => script.create(),
-            Condition::Outdated | Condition::Unrecorded if !drop_revokes => script.replace(),
-            Condition::Outdated | Condition::Unrecorded | Condition::Interrupted => script.replace_keeping_grants(),
+            Condition::Outdated | Condition::Changed | Condition::Unrecorded if !drop_revokes => script.replace(),
+            Condition::Outdated | Condition::Changed | Condition::Unrecorded | Condition::Interrupted => {
+                script.replace_keeping_grants()
+            }
         };
         let refusal = match before {
             Condition::Outdated | Condition::Interrupted if !is_mariadb && drops == Drops::Never => continue,
-            Condition::Outdated | Condition::Interrupted => attempt(session, replacement.clone()).await?,
+            Condition::Outdated | Condition::Changed | Condition::Interrupted => {
+                attempt(session, replacement.clone()).await?
+            }
             _ => attempt(session, script.create()).await?,
         };
         if let Some(error) = &refusal
-            && before == Condition::Outdated
+            && matches!(before, Condition::Outdated | Condition::Changed)
             && !is_mariadb
         {
             // While the old procedure exists, so do its grants.
-            if revision(session, table, &name).await?.is_none_or(|found| found >= procedure.revision) {
+            if visible_condition(session, table, procedure).await? != Some(before) {
                 let advice = "producers cannot call it until an administrator runs \"outboxd migrate\"";
                 return Err(StoreError::Broken(format!(
                     "replacing procedure {name} stopped halfway: {error}; {advice}"
@@ -106,7 +120,7 @@ pub(super) async fn install(
             let refusal = refusal.map(|error| format!(": {error}")).unwrap_or_default();
             reasons.push(format!("procedure {name} {problem}, and this account cannot install it{refusal}"));
             statements += &format!("{replacement};\n{};\n\n", record(session.sql, table, procedure));
-        } else if after == Condition::Current {
+        } else if after != Condition::Hidden {
             installed.push(name);
         }
     }
@@ -115,6 +129,7 @@ pub(super) async fn install(
             attempt(session, record(session.sql, table, procedure)).await?;
         }
     }
+    let statements = in_own_mode(session.sql, table, &statements);
     let pending = PendingProcedures { reason: reasons.join("; "), statements: for_command_line(&statements) };
     Ok(Procedures { installed, pending: (!reasons.is_empty()).then_some(pending) })
 }
@@ -132,16 +147,50 @@ async fn condition(session: &mut Session<'_>, table: &TableName, procedure: &Pro
     if revision(session, table, &procedure.backup(table)).await?.is_some() {
         return Ok(Condition::Interrupted);
     }
-    let name = procedure.name(table);
-    if let Some(revision) = revision(session, table, &name).await? {
-        return Ok(if revision < procedure.revision { Condition::Outdated } else { Condition::Current });
+    if let Some(condition) = visible_condition(session, table, procedure).await? {
+        return Ok(condition);
     }
+    let name = procedure.name(table);
     // The call lacks its arguments, so it always fails. Only an account that may run the procedure is told that it is missing.
     let called = session.change(fill!(format!("call {}()", table.in_mysql(&name)))).await;
     if called.is_err_and(|error| answer(&error).is_some_and(|error| error.number() == PROCEDURE_MISSING)) {
         return Ok(Condition::Missing);
     }
     Ok(if is_recorded(session, procedure).await? { Condition::Hidden } else { Condition::Unrecorded })
+}
+
+/// Returns `None` if the procedure is missing or hidden from this account.
+async fn visible_condition(
+    session: &mut Session<'_>,
+    table: &TableName,
+    procedure: &Procedure,
+) -> sqlx::Result<Option<Condition>> {
+    let name = procedure.name(table);
+    match revision(session, table, &name).await? {
+        None => return Ok(None),
+        Some(revision) if revision < procedure.revision => return Ok(Some(Condition::Outdated)),
+        Some(revision) if revision > procedure.revision => return Ok(Some(Condition::Current)),
+        Some(_) => {}
+    }
+    // The catalog's copy of the body has rewritten literals.
+    let show = fill!(format!("show create procedure {}", table.in_mysql(&name)));
+    let stored = match session.row::<(Text, Text, Option<Text>)>(show).await {
+        Ok((_, _, Some(stored))) => stored.0,
+        Err(error) if answer(&error).is_none() => return Err(error),
+        _ => return Ok(Some(Condition::Unreadable)),
+    };
+    let mut expected = procedure.definition(table).to_string();
+    // A server stores an executable comment that applies to it as plain code.
+    if session.row::<(bool,)>(fill!("select 0 /*M!110602 + 1 */")).await?.0 {
+        expected = expected.replace("/*M!110602", "").replace(" for */", " for");
+    }
+    let is_same = body(&stored) == body(expected.trim_end_matches([';', '\n']));
+    Ok(Some(if is_same { Condition::Current } else { Condition::Changed }))
+}
+
+/// Servers rewrite what precedes a procedure's body.
+fn body(definition: &str) -> Option<String> {
+    Some(essence(definition.split_once("'outboxd revision ")?.1.split_once("begin")?.1))
 }
 
 /// The revision of a procedure that this account can see. The first revision had no comment.

@@ -28,15 +28,15 @@ macro_rules! procedures {
 }
 
 pub(super) const PROCEDURES: &[Procedure] = procedures! {
-    publish_with 17
+    publish_with 29
     publish 18
     cancel 14
     cancel_id 28
     replace 16
     publish_binary 19
-    endpoint_add 20
+    endpoint_add 30
     endpoint_update 21
-    endpoint_rotate 22
+    endpoint_rotate 31
     endpoint_disable 23
     endpoint_enable 24
     endpoint_delete 25
@@ -52,7 +52,7 @@ impl Procedure {
         table.derived(self.suffix)
     }
 
-    fn definition(&self, table: &TableName) -> Arc<str> {
+    pub(super) fn definition(&self, table: &TableName) -> Arc<str> {
         Names::mysql_procedure(table, &self.name(table)).write_into(self.definition)
     }
 
@@ -140,10 +140,25 @@ pub(in crate::mysql) fn definitions(table: &TableName) -> String {
     PROCEDURES.iter().map(|procedure| procedure.definition(table)).collect::<Vec<_>>().join("\n")
 }
 
-/// Adapts statements to the `mysql` and `mariadb` programs, which would end a procedure at its first semicolon. A procedure
-/// keeps the mode that it was created in.
+/// Runs statements in our SQL mode and then restores the session's, since a migration tool may share the application's pool.
+pub(in crate::mysql) fn in_own_mode(sql: &Statements, table: &TableName, statements: &str) -> String {
+    let enter = fill!(include_str!("../sql/export_mode.sql"), comment_of(sql, table, &PROCEDURES[0].name(table)));
+    format!("{enter}\n\n{statements}set sql_mode = @outboxd_mode;\nset @outboxd_mode = null;\n")
+}
+
+const SET_NAMES: &str = "\
+set @outboxd_client = @@character_set_client, @outboxd_results = @@character_set_results, @outboxd_collation = @@collation_connection;
+set names utf8mb4;
+";
+
+const RESTORE_NAMES: &str = "\
+set character_set_client = @outboxd_client, character_set_results = @outboxd_results, collation_connection = @outboxd_collation;
+set @outboxd_client = null, @outboxd_results = null, @outboxd_collation = null;
+";
+
+/// Adapts statements to the `mysql` and `mariadb` programs, which would end a procedure at its first semicolon.
 pub(in crate::mysql) fn for_command_line(statements: &str) -> String {
-    let mut text = String::from("set names utf8mb4, sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION';\n\n");
+    let mut text = String::from(SET_NAMES);
     for line in statements.lines() {
         match line {
             "end;" => text += "end//\ndelimiter ;\n",
@@ -153,7 +168,7 @@ pub(in crate::mysql) fn for_command_line(statements: &str) -> String {
             _ => text += &format!("{line}\n"),
         }
     }
-    text
+    text + RESTORE_NAMES
 }
 
 #[cfg(test)]

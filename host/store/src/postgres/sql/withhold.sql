@@ -2,8 +2,10 @@
 do $outboxd_body$
 declare
     excess record;
+    is_new text := current_setting('outboxd.is_new', true);
 begin
-    if current_setting('outboxd.is_new', true) is distinct from 'true' then
+    reset outboxd.is_new;
+    if is_new is distinct from 'true' then
         return;
     end if;
     for excess in

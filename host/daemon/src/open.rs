@@ -59,30 +59,33 @@ pub fn warn_of_old_version(options: &StoreOptions, found: &Migrated, error: &Sto
     );
 }
 
-/// Opens the outbox for a relay, and waits as long as the database is away. Answers nothing if `shutdown` comes first.
+/// Opens the outbox for a relay, and waits as long as the database is unavailable or another tool has yet to migrate it.
+/// Returns `None` if `shutdown` comes first.
 pub async fn open_when_reachable(
     config: &Config,
     options: &StoreOptions,
     shutdown: &CancellationToken,
 ) -> Result<Option<Store>, StoreError> {
     let mut outage = Outage::new("reaching the database");
+    let mut unmigrated = Outage::new("opening the outbox");
     loop {
         // A silent server keeps this waiting for up to a minute. An interrupted migration runs again at the next start.
         let Some(opened) = shutdown.run_until_cancelled(open(config, options)).await else { return Ok(None) };
-        match opened {
+        let (cause, error) = match opened {
             Ok(store) => {
                 outage.over();
+                unmigrated.over();
                 return Ok(Some(store));
             }
-            Err(error @ (StoreError::Unavailable(_) | StoreError::Locked(_))) => {
-                outboxd_relay::metrics::export_database_up(false);
-                crate::process::systemd::waiting();
-                let pause = outage.note(&format!("{error} ({})", described(config)));
-                if shutdown.run_until_cancelled(sleep(pause)).await.is_none() {
-                    return Ok(None);
-                }
-            }
+            Err(error @ (StoreError::Unavailable(_) | StoreError::Locked(_))) => (&mut outage, error),
+            Err(error) if config.migrate == MigrateMode::Off && error.needs_migration() => (&mut unmigrated, error),
             Err(error) => return Err(error),
+        };
+        outboxd_relay::metrics::export_database_up(false);
+        crate::process::systemd::waiting();
+        let pause = cause.note(&format!("{error} ({})", described(config)));
+        if shutdown.run_until_cancelled(sleep(pause)).await.is_none() {
+            return Ok(None);
         }
     }
 }

@@ -35,6 +35,12 @@ impl StoreError {
         matches!(self, StoreError::Broken(reason) if reason.ends_with(MISSING_ADVICE))
     }
 
+    /// Whether the outbox is absent, incomplete or too old to deliver from.
+    #[doc(hidden)]
+    pub fn needs_migration(&self) -> bool {
+        matches!(self, StoreError::Broken(reason) if reason.ends_with("run \"outboxd migrate\""))
+    }
+
     /// Whether the role may not use a table or a column, by the codes of PostgreSQL and MySQL.
     pub(crate) fn is_missing_privilege(&self) -> bool {
         ["(42501)", "(1142)", "(1143)"].iter().any(|code| self.reason().ends_with(code))

@@ -62,7 +62,7 @@ impl Link {
     pub(crate) async fn send(&self, message: &Outgoing) -> Result<(), SendError> {
         let deadline = Instant::now() + CONNECTION_WAIT_MIN + self.limit();
         let first = match self.send_once(message).await {
-            Err(Failed { error, by_dead_connection: true }) => error,
+            Err(failed) if self.may_resend(&failed) => failed.error,
             sent => return sent.map_err(|failed| failed.error),
         };
         match tokio::time::timeout_at(deadline, self.send_once(message)).await {
@@ -70,6 +70,12 @@ impl Link {
             Ok(Err(Failed { error, .. })) => Err(after_both(first, error)),
             Err(_) => Err(SendError::Unknown(first.to_string())),
         }
+    }
+
+    /// A mail server doesn't detect duplicates, so the plugin's retry policy decides about an email that may have arrived.
+    fn may_resend(&self, failed: &Failed) -> bool {
+        let may_have_arrived = matches!(failed.error, SendError::Unknown(_));
+        failed.by_dead_connection && !(may_have_arrived && self.route.options.protocol == Protocol::Smtp)
     }
 
     async fn send_once(&self, message: &Outgoing) -> Result<(), Failed> {
@@ -86,15 +92,15 @@ impl Link {
     pub(crate) async fn send_all(&self, messages: &[&Outgoing]) -> Vec<Result<(), SendError>> {
         let deadline = Instant::now() + CONNECTION_WAIT_MIN + self.limit();
         let first = self.send_all_once(messages).await;
-        let is_cut = |sent: &Result<(), Failed>| sent.as_ref().is_err_and(|failed| failed.by_dead_connection);
+        let is_cut = |sent: &Result<(), Failed>| sent.as_ref().is_err_and(|failed| self.may_resend(failed));
         let cut: Vec<&Outgoing> =
             messages.iter().zip(&first).filter(|(_, sent)| is_cut(sent)).map(|(one, _)| *one).collect();
         let mut second =
             tokio::time::timeout_at(deadline, self.send_all_once(&cut)).await.unwrap_or_default().into_iter();
         let result = |sent: Result<(), Failed>| match sent {
-            Err(Failed { error: first, by_dead_connection: true }) => match second.next() {
-                Some(sent) => sent.map_err(|failed| after_both(first, failed.error)),
-                None => Err(SendError::Unknown(first.to_string())),
+            Err(first) if self.may_resend(&first) => match second.next() {
+                Some(sent) => sent.map_err(|failed| after_both(first.error, failed.error)),
+                None => Err(SendError::Unknown(first.error.to_string())),
             },
             sent => sent.map_err(|failed| failed.error),
         };

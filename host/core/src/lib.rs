@@ -20,8 +20,11 @@ pub mod due_bounds;
 mod endpoint_copy;
 mod endpoint_health;
 pub mod endpoint_rules;
+mod event_types;
 pub mod failure;
 mod follow_up;
+#[doc(hidden)]
+pub mod in_doubt;
 mod limits;
 mod lineage;
 mod message;
@@ -62,6 +65,8 @@ pub use endpoint_health::{
     Contact, DisableCause, ENDPOINT_DISABLED_TOPIC, EndpointAttempt, EndpointCalls, EndpointStanding, FailingEndpoints,
     HealthChange,
 };
+#[doc(hidden)]
+pub use event_types::EventTypes;
 pub use failure::{Admission, Health};
 pub use follow_up::{Draft, FollowUp};
 pub use limits::{

@@ -14,7 +14,9 @@ use crate::call::blame::Culprit;
 use crate::call::budget::CallEgress;
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
+use crate::call::send_record::recipients;
 use crate::call::target_health::Awaited;
+use crate::call::writes::arrival_of_emails;
 use crate::http::body::take;
 use crate::http::unfilled::Place;
 
@@ -71,11 +73,14 @@ impl CallEgress {
     async fn send_one(&self, name: &str, message: &Outgoing) -> Result<(), SendError> {
         if let Transport::Script(script) = &self.gateway.transport {
             self.mocked_protocol(name).map_or(Ok(()), |protocol| message.check(protocol))?;
-            return script.brokers.answer(name, message);
+            return self
+                .send_followed(&[message], async { vec![script.brokers.answer(name, message)] })
+                .await
+                .remove(0);
         }
         let (broker, started) = (self.broker(name)?, Instant::now());
         let awaited = self.begin_send(name, &message.paced_as(broker.options().protocol)).await;
-        let sent = broker.send(message).await;
+        let sent = self.send_followed(&[message], async { vec![broker.send(message).await] }).await.remove(0);
         self.end_send(awaited, std::slice::from_ref(&sent));
         if matches!(sent, Err(SendError::Unavailable(_))) {
             self.note_missing_token(name, broker);
@@ -130,7 +135,7 @@ impl CallEgress {
         let awaited = self.begin_send(name, "").await;
         let started = Instant::now();
         let records = Vec::from_iter(messages.iter().map(|message| self.record_send(name, message)));
-        let sent = broker.send_all(messages).await;
+        let sent = self.send_followed(messages, broker.send_all(messages)).await;
         records.iter().zip(&sent).for_each(|(record, sent)| record.end(sent));
         self.end_send(awaited, &sent);
         if sent.iter().any(|one| matches!(one, Err(SendError::Unavailable(_)))) {
@@ -141,6 +146,21 @@ impl CallEgress {
                 exchanges.list_send(name, message, sent, started.elapsed());
             }
         }
+        sent
+    }
+
+    /// Notes whether emails may have arrived. A plugin with `retry.at_most_once` has no other brokers.
+    async fn send_followed(
+        &self,
+        messages: &[&Outgoing],
+        send: impl Future<Output = Vec<Result<(), SendError>>>,
+    ) -> Vec<Result<(), SendError>> {
+        let sending = match self.begin_email(|| recipients_of(messages)) {
+            Ok(sending) => sending,
+            Err(error) => return vec![Err(error); messages.len()],
+        };
+        let sent = send.await;
+        sending.end(|| arrival_of_emails(&sent));
         sent
     }
 
@@ -216,6 +236,10 @@ impl CallEgress {
         self.note(&EgressError::Denied(why.clone()));
         SendError::Denied(why)
     }
+}
+
+fn recipients_of(emails: &[&Outgoing]) -> String {
+    Vec::from_iter(emails.iter().filter_map(|email| recipients(email.body()))).join(", ")
 }
 
 /// Returns what the results of one request say about the broker's load. It had an effect if any message was stored.

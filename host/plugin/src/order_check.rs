@@ -1,6 +1,7 @@
-//! Warns when a destination implies an order that the manifests don't keep.
+//! Warns when a destination or a key implies an order that the manifests don't keep.
 
 use std::collections::{HashMap, HashSet};
+use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
 use outboxd_core::{Lineage, Message, Order, safe_text};
@@ -10,12 +11,15 @@ use tracing::warn;
 /// Messages can choose their destinations, so only this many are remembered, and only names of a plausible length.
 const DESTINATIONS_MAX: usize = 1000;
 const DESTINATION_BYTES_MAX: usize = 400;
+/// A plugin's keys are forgotten once there are this many.
+const KEYS_MAX: usize = 10_000;
 
 /// What a relay has seen and logged, across plugins and reloads.
 #[derive(Default)]
 pub(crate) struct OrderWarnings {
     unordered_plugins: Mutex<HashSet<String>>,
     destinations: Mutex<HashMap<String, FedBy>>,
+    plugins_with_split_keys: Mutex<HashSet<String>>,
 }
 
 enum FedBy {
@@ -27,13 +31,39 @@ enum FedBy {
 pub(crate) struct OrderCheck {
     plugin: String,
     is_ordered: bool,
+    /// The topic of each recent key, by the key's hash. `None` if there is nothing to warn about.
+    topics_of_keys: Mutex<Option<HashMap<u64, String>>>,
     warnings: Arc<OrderWarnings>,
 }
 
 impl OrderCheck {
     pub(crate) fn new(plugin: &str, order: Order, warnings: &Arc<OrderWarnings>) -> Arc<OrderCheck> {
         let is_ordered = matches!(order, Order::ByKey { .. });
-        Arc::new(OrderCheck { plugin: plugin.into(), is_ordered, warnings: warnings.clone() })
+        let topics_of_keys = Mutex::new(is_ordered.then(HashMap::new));
+        Arc::new(OrderCheck { plugin: plugin.into(), is_ordered, topics_of_keys, warnings: warnings.clone() })
+    }
+
+    /// Notes the topic that a keyed message was published to.
+    pub(crate) fn note_key(&self, key: &str, topic: &str) {
+        let mut watched = self.topics_of_keys.lock();
+        let Some(topics) = watched.as_mut() else { return };
+        if topics.len() >= KEYS_MAX {
+            topics.clear();
+        }
+        let other = topics.entry(topics.hasher().hash_one(key)).or_insert_with(|| topic.into());
+        if other == topic {
+            return;
+        }
+        let plugin = &self.plugin;
+        if self.warnings.plugins_with_split_keys.lock().insert(plugin.clone()) {
+            warn!(
+                %plugin,
+                "plugin {plugin} got the same key in the topics {other:?} and {topic:?}, but order holds only within a \
+                 topic; if their order matters, publish both to one topic with a header \"type\", and set \
+                 event_type = \"{{header.type}}\" in {plugin}.toml"
+            );
+        }
+        *watched = None;
     }
 
     /// Notes a keyed send. In a batch, the message that it was made from may be unknown.

@@ -78,6 +78,8 @@ pub struct CallResult {
     pub transcript: Transcript,
     /// Whether the call may have changed something outside the relay.
     pub had_effects: bool,
+    /// Set if `retry.at_most_once` forbids repeating the call. It says which write may have arrived.
+    pub doubt: Option<String>,
     pub paced: Paced,
     /// The most messages in the message's next batch, if it has to be smaller.
     pub batch_max: Option<usize>,
@@ -93,6 +95,7 @@ impl From<Handled> for CallResult {
             log: None,
             transcript: Transcript::default(),
             had_effects: true,
+            doubt: None,
             paced: Paced::No,
             batch_max: None,
             returning: None,
@@ -211,6 +214,8 @@ pub struct PluginLimits {
     pub has_several_servers: bool,
     /// The longest time that a call can take, if that is known.
     pub deadline: Option<Duration>,
+    /// `retry.at_most_once`: each lease must be durable before its call, and its expiry puts the message in doubt.
+    pub at_most_once: bool,
 }
 
 /// What limits a plugin on this relay.

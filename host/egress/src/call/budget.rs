@@ -11,6 +11,7 @@ use std::time::Duration;
 use outboxd_base::endpoints::Recipient;
 use outboxd_base::redact::Redactor;
 use outboxd_core::failure::Contacts;
+use outboxd_core::in_doubt::Writes;
 use outboxd_core::{Claim, Message, safe_text};
 use parking_lot::Mutex;
 use secrecy::{ExposeSecret as _, SecretString};
@@ -77,6 +78,8 @@ pub struct Shared {
     pub(crate) effects: AtomicU32,
     /// Counts those of them that their target rejected as invalid.
     pub(crate) rejected: AtomicU32,
+    /// Only with `retry.at_most_once`.
+    pub(crate) writes: Option<Mutex<Writes>>,
     pub(crate) last_response: LastResponse,
     pub(super) recorder: Mutex<Recorder>,
     pub(crate) target_status: Arc<Mutex<TargetStatus>>,
@@ -100,6 +103,7 @@ impl CallEgress {
     ) -> Self {
         redactor.begin(&gateway.credentials, claim.as_ref().map(|claim| claim.message.id));
         CallEgress(Arc::new(Shared {
+            writes: gateway.at_most_once.then(Mutex::default),
             gateway,
             redactor,
             claim,

@@ -38,6 +38,8 @@ pub struct Gateway {
     pub(crate) exchanges: Option<Arc<Exchanges>>,
     /// Records have headers and bodies.
     pub(crate) records_in_full: bool,
+    /// `retry.at_most_once`.
+    pub(crate) at_most_once: bool,
     pub(crate) lines: Arc<Lines>,
 }
 
@@ -82,6 +84,7 @@ impl Gateway {
             brokers,
             exchanges: None,
             records_in_full: false,
+            at_most_once: false,
             lines: Arc::default(),
         })
     }
@@ -101,6 +104,12 @@ impl Gateway {
     #[doc(hidden)]
     pub fn with_full_records(&self) -> Arc<Self> {
         Arc::new(Gateway { records_in_full: true, ..self.clone() })
+    }
+
+    /// Returns a gateway that never resends a write.
+    #[doc(hidden)]
+    pub fn at_most_once(&self) -> Arc<Self> {
+        Arc::new(Gateway { at_most_once: true, ..self.clone() })
     }
 
     /// Returns what a comparison makes of the guest's clock.

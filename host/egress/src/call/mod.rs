@@ -18,5 +18,6 @@ mod pacing;
 mod quota;
 pub(crate) mod recorder;
 pub(crate) mod request_record;
-mod send_record;
+pub(crate) mod send_record;
 pub(crate) mod target_health;
+pub(crate) mod writes;

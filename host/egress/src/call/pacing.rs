@@ -24,6 +24,7 @@ impl CallEgress {
     /// Notes that the last response means "slow down", which only the handler could tell. `after` acts like `Retry-After`.
     pub fn report_throttled(&self, after: Option<Duration>) {
         self.pacing.get().inspect(|pacing| pacing.report_throttled());
+        self.writes.iter().for_each(|writes| writes.lock().report_throttled());
         if let Some(after) = after.filter(|after| !after.is_zero()) {
             self.target_status.lock().update(Signal { target: Target::AsksForRest(after), retry_after: Some(after) });
         }

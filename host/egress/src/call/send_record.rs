@@ -79,7 +79,7 @@ fn kept(message: &Outgoing, payload: &[u8]) -> KeptBody {
 }
 
 /// An email's destination is its sender. The recipients are in its body.
-fn recipients(body: &[u8]) -> Option<String> {
+pub(crate) fn recipients(body: &[u8]) -> Option<String> {
     #[derive(Deserialize)]
     struct Email {
         to: Option<Value>,

@@ -10,6 +10,7 @@ use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH, HeaderValue};
 use http::{Method, Request, Response};
 use http_body::Body;
 use http_body_util::BodyExt;
+use outboxd_core::in_doubt::Arrival;
 use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
@@ -28,6 +29,7 @@ use crate::call::budget::CallEgress;
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
 use crate::call::target_health::is_target_failure;
+use crate::call::writes::{arrival_of_response, arrival_without_response};
 use crate::guard::destination::Destination;
 
 /// The result of sending a request on one connection.
@@ -38,6 +40,16 @@ enum Sent {
     /// None of the request was written.
     Unwritten(Box<Request<RequestBody>>, EgressError),
     Failed(EgressError),
+}
+
+impl Sent {
+    fn arrival(&self) -> Arrival {
+        match self {
+            Sent::Response(response) | Sent::StatusOnly(response, _) => arrival_of_response(response),
+            Sent::Unwritten(..) => Arrival::No,
+            Sent::Failed(error) => arrival_without_response(error),
+        }
+    }
 }
 
 impl CallEgress {
@@ -55,7 +67,14 @@ impl CallEgress {
             Transport::Network(pool) => pool,
             Transport::Script(script) => {
                 let credential = request.extensions().get::<Chosen>().map(|chosen| chosen.grant.name.clone());
-                return Box::pin(script.answer(request, credential, self.gateway.endpoint_signature.as_ref())).await;
+                let sending = self.begin_request(&request, destination)?;
+                let sent = Box::pin(script.answer(request, credential, self.gateway.endpoint_signature.as_ref())).await;
+                sending.end(|| match &sent {
+                    Ok(response) => arrival_of_response(response),
+                    Err(EgressError::Dns(_) | EgressError::Connect(_) | EgressError::Tls(_)) => Arrival::No,
+                    Err(error) => arrival_without_response(error),
+                });
+                return sent;
             }
         };
         if let Some(ToEndpoint(endpoint)) = request.extensions_mut().remove::<ToEndpoint>() {
@@ -97,15 +116,20 @@ impl CallEgress {
             connect()
         };
         loop {
-            let kept = pool.take(destination, is_resendable);
+            // A write that meets a dead connection can't be told from one that has arrived.
+            let needs_new_connection = self.gateway.at_most_once && !request.method().is_safe();
+            let kept = pool.take(destination, is_resendable).filter(|_| !needs_new_connection);
             let was_kept = kept.is_some();
             let mut connection = match kept {
                 Some(connection) => connection,
                 None => Box::pin(Connection::over(connect().await?)).await?,
             };
+            let sending = self.begin_request(&request, destination)?;
             self.effects.fetch_add(u32::from(!request.method().is_safe()), Ordering::Relaxed);
             let reconnect = (was_kept && is_resendable).then_some(&reconnect);
-            let (mut response, is_reusable) = match send_on(&mut connection, request, reconnect, waits).await {
+            let sent = send_on(&mut connection, request, reconnect, waits).await;
+            sending.end(|| sent.arrival());
+            let (mut response, is_reusable) = match sent {
                 Sent::Response(response) => (response, true),
                 Sent::StatusOnly(response, error) => {
                     self.remember(&error);

@@ -1,9 +1,10 @@
 //! The keys of a manifest that the released [`super::Manifest`] has no field for. New keys go here.
 
 use outboxd_base::toml_reader::Reader;
+use outboxd_core::EventTypes;
 use outboxd_egress::EndpointOptions;
 
-use super::{dead_letter, endpoint_options};
+use super::{dead_letter, endpoint_options, event_types};
 
 #[derive(Clone, Default)]
 pub struct ManifestExtras {
@@ -20,6 +21,10 @@ pub struct ManifestExtras {
     pub pacing: Option<bool>,
     /// `limits.shared`: the name of a limit in outboxd.toml.
     pub shared_limit: Option<std::sync::Arc<str>>,
+    /// `event_type` and `subscribe_types`.
+    pub event_types: Option<EventTypes>,
+    /// `retry.at_most_once`: a write that may have arrived is not repeated.
+    pub at_most_once: bool,
 }
 
 impl ManifestExtras {
@@ -38,6 +43,8 @@ impl ManifestExtras {
             records_in_full: reader.word("record", &["summary", "full"]) == Some("full"),
             pacing: limits.bool("pacing"),
             shared_limit: limits.string("shared").map(Into::into),
+            event_types: event_types::read(reader),
+            at_most_once: reader.section("retry").bool("at_most_once") == Some(true),
         }
     }
 }

@@ -1,11 +1,13 @@
 //! `NAME.toml`, the manifest of a plugin: its topics, grants, limits and settings.
 
+mod at_most_once;
 mod batch;
 mod compat;
 mod credentials;
 mod dead_letter;
 mod endpoint_options;
 mod endpoints;
+mod event_types;
 mod extras;
 mod grants;
 mod order;
@@ -136,8 +138,9 @@ impl Manifest {
             _ => Profile::Std,
         };
         let mut grants = grants::grants(&reader.section("grants"), ceiling);
+        let extras = ManifestExtras::read(reader);
         // A plugin that may read a secret can also sign with it.
-        for name in ManifestExtras::read(reader).read_secrets {
+        for name in extras.read_secrets {
             grants.secrets.entry(name).or_default();
         }
         if profile == Profile::Minimal && !grants.tcp.is_empty() {
@@ -171,6 +174,12 @@ impl Manifest {
         }
         batch::add(reader, &mut manifest);
         endpoints::complete(&mut manifest, reader, stem, ceiling);
+        if let Some(types) = &extras.event_types {
+            event_types::add_setting(&mut manifest, reader, types);
+        }
+        if extras.at_most_once {
+            at_most_once::check(&manifest, reader);
+        }
         reader.finish()?;
         Ok(manifest)
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use outboxd_base::toml_reader::Reader;
 
 /// Keys of the manifest. TOML puts an appended key into the last table, which is usually `[settings]`.
-const MISPLACED: [&str; 9] = [
+const MISPLACED: [&str; 11] = [
     "ordered",
     "on_dead",
     "topics",
@@ -15,6 +15,8 @@ const MISPLACED: [&str; 9] = [
     "per_key_rate",
     "max_attempts",
     "dead_letter_topic",
+    "at_most_once",
+    "subscribe_types",
 ];
 
 pub(super) fn read(reader: &Reader) -> BTreeMap<String, String> {

@@ -37,7 +37,7 @@ pub(super) fn granted(grants: &Reader) -> Vec<TopicPattern> {
     patterns(grants, "publish", grants.strings("publish").unwrap_or_default())
 }
 
-fn patterns(reader: &Reader, key: &str, names: Vec<String>) -> Vec<TopicPattern> {
+pub(super) fn patterns(reader: &Reader, key: &str, names: Vec<String>) -> Vec<TopicPattern> {
     let mut topics: Vec<TopicPattern> = vec![];
     if names.len() > TOPICS_MAX {
         reader.error(key, format!("lists {} topics; the limit is {TOPICS_MAX}, use \"prefix.*\"", names.len()));

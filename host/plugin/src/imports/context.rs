@@ -74,6 +74,7 @@ impl Host for CallState {
         self.call.egress.check_stored(&checkpoint).map_err(Halt::Denied)?;
         let has_published = !self.call.follow_ups.drafts.is_empty();
         self.call.context.checkpoint.save(checkpoint, has_published).await?;
+        self.call.egress.note_saved_checkpoint();
         self.call.note_step();
         Ok(())
     }

@@ -114,7 +114,7 @@ impl ManifestRules {
             Err(error) => (String::new(), Err(invalid(error.to_string()))),
         };
         let declared = match &manifest {
-            Ok(manifest) => Declared::of(stem, manifest, ManifestExtras::of(&text).dead_letter_topic),
+            Ok(manifest) => Declared::of(stem, manifest, ManifestExtras::of(&text)),
             Err(_) => guess(valid_name(stem), &text),
         };
         let destination = manifest.as_ref().ok().map(|manifest| Destination {
@@ -169,6 +169,7 @@ fn guess(name: String, text: &str) -> Declared {
     let on_dead = if skips { OnDead::Skip } else { OnDead::Block };
     let order = if is_ordered { Order::ByKey { on_dead } } else { Order::None };
     Declared {
+        event_types: None,
         name,
         is_valid: false,
         subscriptions,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
+use outboxd_brokers::Protocol;
 use outboxd_files::{Trust, builtin};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -201,6 +202,15 @@ async fn instantiate(
     code.setup.gateway = code.setup.gateway.with_endpoints(extras.endpoint_options.clone());
     if extras.records_in_full {
         code.setup.gateway = code.setup.gateway.with_full_records();
+    }
+    if extras.at_most_once {
+        let resends = |broker: &&String| sandbox.protocol_of(broker).is_some_and(|protocol| protocol != Protocol::Smtp);
+        if let Some(broker) = manifest.grants.brokers.keys().find(resends) {
+            return Err(format!(
+                "{name}.toml: retry.at_most_once doesn't work with the broker {broker:?}, because only the email client never resends by itself; remove one of them"
+            ));
+        }
+        code.setup.gateway = code.setup.gateway.at_most_once();
     }
     if builtin::reuses_instances_by_default(text) {
         code.setup.reuse = Reuse::Stateless;

@@ -48,6 +48,8 @@ pub(crate) struct Report {
     pub(crate) paced: Paced,
     /// The call may have changed something outside the relay.
     pub(crate) had_effects: bool,
+    /// See [`outboxd_base::plugins::CallResult::doubt`].
+    pub(crate) doubt: Option<String>,
     pub(crate) retry_after: Option<Duration>,
     /// The follow-ups of a success.
     pub(crate) published: Vec<Draft>,
@@ -299,6 +301,7 @@ pub(super) fn report(
         contacts: call.egress.take_contacts(),
         paced: call.egress.finish_pacing(),
         had_effects: seen.had_effects,
+        doubt: call.egress.doubt(),
         retry_after: call.egress.retry_after(),
         keys,
         cpu: bounds.cpu.spent(),

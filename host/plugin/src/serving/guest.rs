@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
 use outboxd_core::failure::Previous;
-use outboxd_core::{Blame, Claim, FollowUp, Outcome, Reason};
+use outboxd_core::{Blame, Claim, FollowUp, Outcome, Reason, TopicPattern};
 use tokio::runtime::Handle;
 
 use super::called::Called;
@@ -59,13 +59,18 @@ impl Guest {
         if let Err(paced) = self.version.admit(claim) {
             return Called::without_call(paced);
         }
+        if let Some((check, key)) = self.version.code.setup.order_check.as_ref().zip(claim.message.key.as_deref())
+            && !matches!(self.version.manifest.topics[..], [TopicPattern::Exact(_)])
+        {
+            check.note_key(key, self.version.code.setup.shown_topic(&claim.message));
+        }
         if let Some(collector) = &self.collector {
             return collector.call(claim, previous, call).await;
         }
         let called = self.version.code.call(&self.sandbox, claim.clone(), call, None).await;
         let digest = Some(self.version.digest().clone());
         match called {
-            Ok(report) if report.paced.is_held_back() => Called::held_back(report.paced),
+            Ok(report) if report.paced.is_held_back() && report.doubt.is_none() => Called::held_back(report.paced),
             Ok(report) => {
                 self.version.usage.note(&claim.message.topic, report.cpu, report.memory);
                 self.version.code.compare_keys(claim, &report.keys, &report.verdict.outcome);
@@ -83,9 +88,9 @@ impl Guest {
                     has_checkpoint: report.saved.is_some(),
                 };
                 let transcript = report.transcripts.shared;
-                let Report { contacts, log, had_effects, paced, .. } = report;
+                let Report { contacts, log, had_effects, doubt, paced, .. } = report;
                 Called {
-                    result: CallResult { contacts, log, transcript, had_effects, paced, ..handled.into() },
+                    result: CallResult { contacts, log, transcript, had_effects, doubt, paced, ..handled.into() },
                     evidence,
                 }
             }
@@ -94,6 +99,7 @@ impl Guest {
                 let outcome = Outcome::Fault { reason: Reason::Panic, error, blame: Blame::Host };
                 let mut called = Called::without_call(outcome);
                 called.result.handled.digest = digest;
+                called.result.doubt = self.version.extras.at_most_once.then(|| "its call may have sent it".into());
                 called
             }
         }

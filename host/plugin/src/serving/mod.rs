@@ -12,6 +12,7 @@ mod canary;
 mod canary_progress;
 mod collector;
 mod endpoints;
+mod event_types;
 mod guest;
 mod holds;
 mod proof;

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use super::canary::{Canary, CanaryHandler};
 use super::canary_progress::Decision;
 use super::endpoints::{EndpointDelivery, EndpointFanOut};
+use super::event_types::TypeCheck;
 use super::guest::Guest;
 use super::holds::Holds;
 use super::renamed::AfterFormerNames;
@@ -142,7 +143,7 @@ impl Registry {
             canary: None,
             policy: Arc::new(version.manifest.retry.clone()),
             concurrency,
-            handler: EndpointDelivery::around(handler, &version),
+            handler: EndpointDelivery::around(TypeCheck::around(handler, &version), &version),
             loaded_at: SystemTime::now(),
             version,
             file,
@@ -172,7 +173,7 @@ impl Registry {
             loaded_at: old.loaded_at,
             policy: old.policy.clone(),
             concurrency: old.concurrency,
-            handler: EndpointDelivery::around(Arc::new(handler), &old.version),
+            handler: EndpointDelivery::around(TypeCheck::around(Arc::new(handler), &old.version), &old.version),
         })
     }
 
@@ -219,7 +220,8 @@ impl Registry {
         let tenant = manifest.endpoints.as_ref()?.tenant.clone();
         // The per-key limit is for the copies, but they cannot restore an order that was lost while copying.
         let order = if matches!(manifest.order, Order::ByKey { .. }) { manifest.order } else { Order::None };
-        Some(self.copying_route(Arc::new(EndpointFanOut { version: plugin.version.clone(), tenant }), order))
+        let handler = Arc::new(EndpointFanOut { version: plugin.version.clone(), tenant });
+        Some(self.copying_route(TypeCheck::around(handler, &plugin.version), order))
     }
 
     fn copying_route(&self, handler: Arc<dyn Handler>, order: Order) -> Route {
@@ -334,6 +336,7 @@ impl Plugins for Registry {
                 pacing: plugin.version.extras.pacing,
                 has_several_servers: plugin.version.manifest.grants.has_several_servers(),
                 deadline: Some(plugin.version.manifest.limits.deadline),
+                at_most_once: plugin.version.extras.at_most_once,
             },
             order: plugin.version.manifest.order,
             spacing: plugin.version.manifest.spacing,

@@ -10,12 +10,13 @@ use async_trait::async_trait;
 use outboxd_base::plugins::{CallControl, CallResult, Handled, Handler};
 use outboxd_core::failure::Previous;
 use outboxd_core::{
-    Blame, Claim, CopyTopic, FollowUp, Lineage, Message, Order, Outcome, Reason, Spreading, Subscription, TopicPattern,
+    Blame, Claim, CopyTopic, EventTypes, FollowUp, Lineage, Message, Order, Outcome, Reason, Spreading, Subscription,
+    TopicPattern,
 };
 use tokio::time::Instant;
 
 use super::version::Version;
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, ManifestExtras};
 use crate::outboxes::{Outboxes, READ_EVERY};
 use crate::sightings::Subscriber;
 
@@ -34,6 +35,7 @@ pub(crate) struct Declared {
     pub(crate) topics: Vec<TopicPattern>,
     pub(crate) order: Order,
     pub(crate) dead_letter_topic: Option<String>,
+    pub(crate) event_types: Option<EventTypes>,
     /// The names that it had on this relay, oldest first. It delivers their copies too.
     pub(crate) former_names: Vec<FormerName>,
 }
@@ -65,7 +67,7 @@ pub(super) fn names_before(topic: &str, declared: &[Declared]) -> Option<Vec<For
 }
 
 impl Declared {
-    pub(crate) fn of(name: &str, manifest: &Manifest, dead_letter_topic: Option<String>) -> Declared {
+    pub(crate) fn of(name: &str, manifest: &Manifest, extras: ManifestExtras) -> Declared {
         let (subscriptions, topics) = (manifest.subscriptions.clone(), manifest.topics.clone());
         Declared {
             name: name.into(),
@@ -73,7 +75,8 @@ impl Declared {
             subscriptions,
             topics,
             order: manifest.order,
-            dead_letter_topic,
+            dead_letter_topic: extras.dead_letter_topic,
+            event_types: extras.event_types,
             former_names: vec![],
         }
     }
@@ -202,7 +205,18 @@ impl FanOut {
         Some(Spreading::to(all, topic).order)
     }
 
-    fn copies(&self, message: &Message, remembered: &BTreeSet<Subscriber>) -> Vec<FollowUp> {
+    /// Returns whether both the running version of a subscriber and its manifest leave out the message's type.
+    fn is_unwanted(&self, name: &str, message: &Message) -> bool {
+        let declines = |types: &Option<EventTypes>| {
+            types.as_ref().is_some_and(|types| !types.wants(&self.topic, &message.headers))
+        };
+        let mut running = self.serving.iter().filter(|version| *version.name == *name);
+        self.declared.iter().any(|own| own.name == name && own.is_valid && declines(&own.event_types))
+            && running.all(|version| declines(&version.extras.event_types))
+    }
+
+    /// Returns `None` if the topic has no subscriber that could get the message.
+    fn copies(&self, message: &Message, remembered: &BTreeSet<Subscriber>) -> Option<Vec<FollowUp>> {
         let topic = &*self.topic;
         let recipients_of = |topic| recipients(topic, &self.serving, &self.declared, remembered);
         let mut all = recipients_of(topic);
@@ -213,7 +227,8 @@ impl FanOut {
             let served: Vec<&str> = originals.flat_map(recipients_of).map(|(name, _)| name).collect();
             all.retain(|(name, _)| !served.contains(name));
         }
-        Spreading::to(all, topic).copies
+        let wanting = all.iter().copied().filter(|(name, _)| !self.is_unwanted(name, message));
+        (!all.is_empty()).then(|| Spreading::to(wanting, topic).copies)
     }
 }
 
@@ -230,11 +245,12 @@ impl Handler for FanOut {
             },
             None => self.copies(&claim.message, &BTreeSet::new()),
         };
-        if copies.is_empty() {
+        let Some(copies) = copies else {
             let error = "no plugin handles this copy, and the subscribers of its topic already got the original";
             return release(Reason::Unrouted, error.into());
-        }
-        Handled { follow_ups: copies, ..Handled::new(Outcome::Success) }.into()
+        };
+        let response_excerpt = copies.is_empty().then(|| "no subscriber wants this event type".into());
+        Handled { follow_ups: copies, response_excerpt, ..Handled::new(Outcome::Success) }.into()
     }
 
     fn threads(&self) -> Option<tokio::runtime::Handle> {

@@ -12,7 +12,7 @@ use outboxd_core::failure::{Carryover, Conclusion, Dependency, Ended, HELD_BACK,
 use outboxd_core::pacing::Reply;
 use outboxd_core::{
     AttemptRecord, Blame, Claim, Held, Jitter, Order, Outcome, Reason, RetryPolicy, Settlement, Target, Transition,
-    admit,
+    admit, in_doubt,
 };
 use outboxd_store::delivery::{DeliveryStore, Note};
 use parking_lot::Mutex;
@@ -90,6 +90,12 @@ impl Attempts {
     /// stop all plugins. Claims still pause while the buffer is full.
     pub async fn attempt(self: &Arc<Self>, mut leased: Leased, route: &Route, worker: &Worker<Leased>) -> Finished {
         let mut attempted = self.call(&mut leased, route, worker).await;
+        let finished = attempted.end(route).map_or(Finished::NotCalled, Finished::Called);
+        let CallResult { handled, doubt, paced, .. } = &mut attempted.result;
+        if let Some(doubt) = doubt.as_ref().filter(|_| handled.outcome != Outcome::Success) {
+            handled.outcome = in_doubt::outcome(doubt, handled.outcome.parts().1);
+            *paced = Paced::No;
+        }
         if let Paced::HeldBack(line) = attempted.result.paced {
             metrics::counter!("outboxd_held_back_total", "plugin" => route.plugin.clone()).increment(1);
             let due_in = self.slots.all.with(|capacity, now| capacity.hold_back(&route.plugin, line, now));
@@ -100,7 +106,6 @@ impl Attempts {
             self.finish_when_buffered(leased, held, Some(worker));
             return Finished::HeldBack;
         }
-        let finished = attempted.end(route).map_or(Finished::NotCalled, Finished::Called);
         if !attempted.result.handled.follow_ups.is_empty() {
             let bytes = self.follow_ups.bytes(&attempted.result.handled.follow_ups, &leased.claim.message);
             attempted.room = self.follow_ups.try_take(&route.plugin, bytes);
@@ -152,6 +157,9 @@ impl Attempts {
         if self.stopping.is_cancelled() {
             return not_called(host_fault(Reason::Interrupted, STOPPED.into()));
         }
+        if route.limits.at_most_once && claim.lapses > 0 {
+            return not_called(in_doubt::outcome(in_doubt::LOST_LEASE, None));
+        }
         if let Err(refused) = admit(claim, &route.policy, self.max_lapses) {
             return not_called(refused);
         }
@@ -170,6 +178,11 @@ impl Attempts {
             threads: self.threads.clone(),
             began: Held { id: claim.message.id, lease_id: claim.lease_id },
         });
+        if route.limits.at_most_once
+            && let Err(error) = checkpoints.flush_lease().await
+        {
+            return not_called(host_fault(Reason::Overload, error));
+        }
         let slots = || self.slots.all.clone();
         let is_paced = route.limits.pacing.unwrap_or(self.paces_by_default);
         let caller = || Caller {
@@ -207,7 +220,7 @@ impl Attempts {
         let may_die = match result.handled.outcome {
             Outcome::Success => false,
             Outcome::Cancel { .. } => true,
-            _ => route.policy.is_final(claim.attempt),
+            _ => route.policy.is_final(claim.attempt) || result.doubt.is_some(),
         };
         let is_cancelled = may_die
             && !self.plugins.dead_letter_topics(&claim.message.topic).is_empty()
@@ -272,7 +285,7 @@ impl Attempts {
             }
             _ => Vec::new(),
         };
-        let CallResult { handled, log, transcript, returning, .. } = result;
+        let CallResult { handled, log, transcript, doubt, returning, .. } = result;
         let carryover = if wait.is_some() { carryover } else { Carryover::default() };
         let note = Some(Note { wait, carryover, events, log, transcript }).filter(|note| *note != Note::default());
         let record = AttemptRecord {
@@ -287,12 +300,13 @@ impl Attempts {
         let settlement =
             Settlement { lease_id, rest, record, follow_ups, has_checkpoint, ..Settlement::of(&claim, transition) };
         let room = room.filter(|_| !settlement.published().is_empty());
-        let if_dead = || policy.is_final(attempt).then(|| (claim.clone(), dead_letter_topics()));
+        let if_dead = || (policy.is_final(attempt) || doubt.is_some()).then(|| (claim.clone(), dead_letter_topics()));
         let publishing = room.is_some().then(|| Publishing {
             room,
             policy: policy.clone(),
             jitter: (self.draw_jitter)(),
             if_dead: if_dead(),
+            doubt: doubt.clone(),
         });
         let slot = Slot::Buffer { _permit: buffer_slot };
         let holds = Holds { give_up_at: until + self.settle_grace, slot, _suspect_permit: suspect_permit, publishing };

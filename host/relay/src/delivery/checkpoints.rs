@@ -39,6 +39,18 @@ impl Checkpoints for LeasedCheckpoints {
 }
 
 impl LeasedCheckpoints {
+    /// Makes sure that the lease survives a crash of the database. PostgreSQL doesn't flush a claim, but it flushes a renewal.
+    pub async fn flush_lease(&self) -> Result<(), String> {
+        let lease = self.leases.lease;
+        let renewed = self.fenced(|store, held| async move { Ok((store.renew(&[held], lease).await?[0], ())) }).await;
+        renewed.map_err(|error| match error {
+            CheckpointError::LeaseLost => "its lease was lost before its call".into(),
+            CheckpointError::Unavailable(why) | CheckpointError::Refused(why) => {
+                format!("cannot renew its lease: {why}")
+            }
+        })
+    }
+
     /// Runs a statement in its own task on the relay's runtime, because the call may be dropped midway and the plugin
     /// threads may be busy.
     async fn fenced<T, F>(

@@ -25,7 +25,7 @@ use super::batch::PARTS;
 
 pub struct Leases {
     store: Arc<dyn DeliveryStore>,
-    lease: Duration,
+    pub lease: Duration,
     /// A sorted map, so that calls are stopped in the same order each time a simulation is replayed.
     held: Mutex<BTreeMap<MessageId, Lease>>,
     /// Wakes the timers, which don't run while no lease is held.

@@ -7,6 +7,7 @@ use outboxd_base::redact;
 use outboxd_core::failure::dead_letter_event;
 use outboxd_core::{
     Blame, Claim, Draft, FollowUp, Jitter, Message, Outcome, Reason, RetryPolicy, Settlement, Transition, decide,
+    in_doubt,
 };
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -67,8 +68,10 @@ pub struct Publishing {
     pub room: Option<OwnedSemaphorePermit>,
     pub policy: Arc<RetryPolicy>,
     pub jitter: Jitter,
-    /// On a final attempt, the message and its dead-letter topics.
+    /// If it has no further attempt, the message and its dead-letter topics.
     pub if_dead: Option<(Arc<Claim>, Vec<String>)>,
+    /// Why the call must not be repeated, if it must not.
+    pub doubt: Option<String>,
 }
 
 impl Publishing {
@@ -82,7 +85,10 @@ impl Publishing {
     pub fn refused(self, settlement: &mut Settlement, error: &str) -> Vec<Draft> {
         let (id, error) = (settlement.id, format!("the database refuses its follow-ups: {error}"));
         tracing::warn!(message.id = %id, "message {id} is not delivered: {error}");
-        let fault = Outcome::Fault { reason: Reason::Denied, error, blame: Blame::Message };
+        let fault = match &self.doubt {
+            Some(doubt) => in_doubt::outcome(doubt, Some(&error)),
+            None => Outcome::Fault { reason: Reason::Denied, error, blame: Blame::Message },
+        };
         let transition = decide(fault, None, settlement.record.attempt, &self.policy, self.jitter);
         settlement.transition = settlement.order.after_rest(transition, settlement.rest.time);
         settlement.follow_ups.clear();

@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use outboxd_placeholders::time::rfc3339;
 
 /// `content_type` is that of a binary payload, which JSON can hold only in base64.
-pub fn envelope(topic: &str, created_at_ms: u64, payload: &[u8], content_type: Option<&str>) -> Vec<u8> {
-    let start = format!(r#"{{"type":{},"timestamp":"{}","data":"#, quoted(topic), rfc3339(created_at_ms));
+pub fn envelope(event_type: &str, created_at_ms: u64, payload: &[u8], content_type: Option<&str>) -> Vec<u8> {
+    let start = format!(r#"{{"type":{},"timestamp":"{}","data":"#, quoted(event_type), rfc3339(created_at_ms));
     let binary = content_type
         .map(|kind| format!(r#"{{"content_type":{},"base64":"{}"}}"#, quoted(kind), STANDARD.encode(payload)));
     [start.as_bytes(), binary.as_ref().map_or(payload, String::as_bytes), b"}"].concat()

@@ -36,7 +36,10 @@ impl Guest for Webhook {
 
         if settings.format == Format::Standard {
             let content_type = fields(&message).content_type().map_err(Failure::Cancel)?;
-            message.payload = envelope(&message.topic, message.created_at_ms, &message.payload, content_type);
+            let event_type = settings.event_type.as_ref().map(|event_type| event_type.text(&fields(&message)));
+            let event_type = event_type.transpose().map_err(Failure::Cancel)?;
+            let event_type = event_type.as_deref().unwrap_or(&message.topic);
+            message.payload = envelope(event_type, message.created_at_ms, &message.payload, content_type);
         }
         let signatures = signatures(&message, &settings, &timestamp)?;
         let request = Request {

@@ -30,6 +30,8 @@ pub struct Settings {
     pub method: Option<&'static str>,
     /// `format`: `payload` (default) or `standard`.
     pub format: Format,
+    /// `type`: the event's type in the standard format. Default: the topic.
+    pub event_type: Option<Template>,
     /// `accept`: the statuses that count as delivered, in addition to 2xx.
     pub accepted: Vec<u16>,
     /// `secret`: the names, in the manifest's grants, of the keys to sign with, parted by spaces: one, or the new and the
@@ -53,6 +55,7 @@ impl Settings {
                 "url" => settings.url = Template::setting("url", &value)?,
                 "method" => settings.method = Some(method(&value)?),
                 "format" => settings.format = format(&value)?,
+                "type" => settings.event_type = Some(Template::setting("type", &value)?),
                 "accept" => settings.accepted = statuses(&value)?,
                 "secret" => settings.secrets = secrets(&value)?,
                 "on_4xx" => settings.on_4xx = on_4xx(&value)?,
@@ -61,7 +64,7 @@ impl Settings {
                     Some(name) => settings.headers.push((header_name(name)?, Template::setting(&key, &value)?)),
                     None => {
                         return Err(format!(
-                            "unknown setting {key:?}; known: url, method, format, accept, secret, on_4xx, timeout_ms, header.NAME"
+                            "unknown setting {key:?}; known: url, method, format, type, accept, secret, on_4xx, timeout_ms, header.NAME"
                         ));
                     }
                 },
@@ -69,6 +72,9 @@ impl Settings {
         }
         if settings.url.is_empty() {
             return Err("setting `url` is missing: say where to POST, in [settings] of the manifest".into());
+        }
+        if settings.event_type.is_some() && settings.format != Format::Standard {
+            return Err("setting `type` requires format = \"standard\"; set that, or leave it out".into());
         }
         Ok(settings)
     }

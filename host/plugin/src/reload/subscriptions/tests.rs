@@ -6,6 +6,7 @@ use super::*;
 fn file(name: &str, inode: u64, subscribe: &[&str]) -> ManifestFile {
     let subscriptions = subscribe.iter().map(|topic| Subscription(TopicPattern::parse(topic).unwrap())).collect();
     let declared = Declared {
+        event_types: None,
         name: name.into(),
         is_valid: true,
         subscriptions,

@@ -87,16 +87,22 @@ impl EndpointFanOut {
             copy.headers.extend(tenant_header.clone());
             FollowUp::EndpointCopy(copy)
         };
+        let types = self.version.extras.event_types.as_ref();
+        let event_type = types.and_then(|types| types.of(topic, &message.headers)).unwrap_or(topic);
         // Disabled endpoints get copies too. They become dead letters, which can be resent however short the retention is.
         let follow_ups: Vec<FollowUp> = endpoints
             .iter()
             .filter(|endpoint| only.is_none_or(|only| only == endpoint.id))
-            .filter(|endpoint| is_test || endpoint_wants(&endpoint.topics, topic))
+            .filter(|endpoint| is_test || endpoint_wants(&endpoint.topics, event_type))
             .map(|endpoint| copy_for(&endpoint.id))
             .collect();
         let response_excerpt = follow_ups.is_empty().then(|| {
             counter!("outboxd_endpoint_unmatched_total", "plugin" => plugin.to_owned()).increment(1);
-            format!("tenant {:?} has no endpoint for this topic", one_line(tenant, 80))
+            format!(
+                "tenant {:?} has no endpoint for this {}",
+                one_line(tenant, 80),
+                if types.is_some() { "type" } else { "topic" }
+            )
         });
         Handled { follow_ups, response_excerpt, ..Handled::new(Outcome::Success) }
     }

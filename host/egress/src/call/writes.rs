@@ -1,0 +1,86 @@
+//! Follows the writes of a plugin with `retry.at_most_once`, to tell whether any may have arrived.
+
+use std::time::SystemTime;
+
+use http::{Request, Response};
+use outboxd_brokers::SendError;
+use outboxd_core::in_doubt::Arrival;
+use outboxd_core::pacing::Reply;
+use outboxd_core::{one_line, request_line};
+
+use super::budget::CallEgress;
+use super::error::EgressError;
+use super::target_health::Signal;
+use crate::guard::destination::Destination;
+
+const LINE_BYTES_MAX: usize = 300;
+
+/// A request or an email in flight. Its result is unknown if this is dropped first.
+pub(crate) struct Sending<'a> {
+    egress: &'a CallEgress,
+    /// `None` for a read.
+    write: Option<usize>,
+    arrival: Option<Arrival>,
+}
+
+impl CallEgress {
+    /// Returns why the call must not be repeated, if it must not.
+    #[doc(hidden)]
+    pub fn doubt(&self) -> Option<String> {
+        Some(self.redactor.redact(&self.writes.as_ref()?.lock().doubt()?))
+    }
+
+    #[doc(hidden)]
+    pub fn note_saved_checkpoint(&self) {
+        self.writes.iter().for_each(|writes| writes.lock().save_checkpoint());
+    }
+
+    pub(crate) fn begin_request<B>(&self, request: &Request<B>, to: &Destination) -> Result<Sending<'_>, EgressError> {
+        let line = || request_line(request.method().as_str(), &format!("{to}{}", request.uri().path()));
+        self.begin_sending((!request.method().is_safe()).then_some(line)).map_err(EgressError::Denied)
+    }
+
+    pub(crate) fn begin_email(&self, recipients: impl FnOnce() -> String) -> Result<Sending<'_>, SendError> {
+        self.begin_sending(Some(|| format!("the email to {}", recipients()))).map_err(SendError::Denied)
+    }
+
+    fn begin_sending(&self, write: Option<impl FnOnce() -> String>) -> Result<Sending<'_>, String> {
+        // A secret that was cut in half would no longer be recognized.
+        let shown = |what: String| one_line(&self.redactor.redact(&what), LINE_BYTES_MAX);
+        let write = self.writes.as_ref().zip(write).map(|(writes, what)| writes.lock().begin(shown(what())));
+        Ok(Sending { egress: self, write: write.transpose()?, arrival: None })
+    }
+}
+
+impl Sending<'_> {
+    pub(crate) fn end(mut self, arrival: impl FnOnce() -> Arrival) {
+        self.arrival = self.write.map(|_| arrival());
+    }
+}
+
+impl Drop for Sending<'_> {
+    fn drop(&mut self) {
+        if let Some(writes) = &self.egress.writes {
+            let abandoned = || Arrival::Unknown("was abandoned before its response".into());
+            writes.lock().end(self.write, self.arrival.take().unwrap_or_else(abandoned));
+        }
+    }
+}
+
+pub(crate) fn arrival_of_response<B>(response: &Response<B>) -> Arrival {
+    let (_, reply) = Signal::of(response.status(), response.headers(), SystemTime::now());
+    Arrival::of_status(response.status().as_u16(), reply == Reply::Throttled)
+}
+
+pub(crate) fn arrival_without_response(error: &EgressError) -> Arrival {
+    Arrival::Unknown(format!("got no response ({error})"))
+}
+
+/// Returns the most doubtful result of emails that were sent together.
+pub(crate) fn arrival_of_emails(sent: &[Result<(), SendError>]) -> Arrival {
+    match sent.iter().find(|one| matches!(one, Err(SendError::Unknown(_)))) {
+        Some(Err(error)) => Arrival::Unknown(format!("got no confirmation ({error})")),
+        _ if sent.iter().any(Result::is_ok) => Arrival::Accepted,
+        _ => Arrival::No,
+    }
+}

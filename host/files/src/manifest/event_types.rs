@@ -1,0 +1,35 @@
+//! Parses `event_type` and `subscribe_types`.
+
+use outboxd_base::toml_reader::Reader;
+use outboxd_core::{EventTypes, TenantSource};
+
+use super::{Manifest, topics};
+
+pub(super) fn read(reader: &Reader) -> Option<EventTypes> {
+    let wanted = reader.strings("subscribe_types");
+    if wanted.as_ref().is_some_and(Vec::is_empty) {
+        reader.error("subscribe_types", "must not be empty; remove it to get every type");
+    } else if wanted.is_some() && !reader.has("subscribe") {
+        reader.error("subscribe_types", "requires `subscribe`, because a topic's owner gets all of its messages");
+    } else if wanted.is_some() && !reader.has("event_type") {
+        reader.error("subscribe_types", r#"requires a key such as event_type = "{header.type}""#);
+    }
+    let Some(TenantSource::Header(header)) = TenantSource::parse(&reader.string("event_type")?) else {
+        reader.error("event_type", r#"must name the header that has a message's type, such as "{header.type}""#);
+        return None;
+    };
+    Some(EventTypes { header, wanted: topics::patterns(reader, "subscribe_types", wanted.unwrap_or_default()) })
+}
+
+/// Makes the built-in plugins show the type, in the formats that have one.
+pub(super) fn add_setting(manifest: &mut Manifest, reader: &Reader, types: &EventTypes) {
+    let format = manifest.settings.get("format").map_or("", String::as_str);
+    let has_type = match reader.string("component").as_deref() {
+        Some("builtin:webhook") => format == "standard",
+        Some("builtin:broker") => format.starts_with("cloudevents"),
+        _ => false,
+    };
+    if has_type {
+        manifest.settings.entry("type".into()).or_insert_with(|| format!("{{header.{}}}", types.header));
+    }
+}

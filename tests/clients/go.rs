@@ -1,25 +1,23 @@
-//! Runs Go with the modules that Debian packages.
+//! Builds Go programs with the modules that `frameworks/go/go.mod` pins.
 
+use std::path::Path;
 use std::process::Command;
-use std::sync::Once;
+use std::sync::Mutex;
 
+use outboxd_test_support::repository;
 use outboxd_test_support::tools::tool;
 
-/// Returns the `go` command with the tool `module` installed.
-pub fn command(module: &str) -> Command {
-    static LIBRARY_BUILT: Once = Once::new();
-    let program = tool("go").join("bin/go");
-    let path = tool(module);
-    let go = || {
-        let mut command = Command::new(&program);
-        // Debian installs Go modules in a GOPATH.
-        command.env("GO111MODULE", "off").env("GOPATH", &path).env("GOTOOLCHAIN", "local").env("GOFLAGS", "");
-        command
-    };
-    // With an empty cache, tests that start together would each compile the standard library.
-    LIBRARY_BUILT.call_once(|| {
-        let built = go().args(["build", "database/sql", "encoding/json", "net/http"]).status();
-        assert!(built.expect("go starts").success());
-    });
-    go()
+/// Runs `go build` in a folder.
+pub fn build(folder: &Path, arguments: &[&str]) {
+    // With an empty cache, tests that start together would each compile the same packages.
+    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+    let _turn = ONE_AT_A_TIME.lock();
+    tool("go-modules");
+    for file in ["go.mod", "go.sum"] {
+        std::fs::copy(repository().join("tests/clients/frameworks/go").join(file), folder.join(file)).expect("copied");
+    }
+    let mut go = Command::new(tool("go").join("bin/go"));
+    go.arg("build").args(arguments).current_dir(folder).env("GOTOOLCHAIN", "local").env("GOFLAGS", "-buildvcs=false");
+    let output = go.output().expect("go starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

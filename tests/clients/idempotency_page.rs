@@ -5,7 +5,11 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 use std::sync::Barrier;
+use std::time::UNIX_EPOCH;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hmac::{Hmac, KeyInit, Mac};
 use outboxd_test_support::port::reserve_port;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::Proxy;
@@ -18,7 +22,7 @@ use outboxd_test_support::stage::{PATIENCE, Stage};
 
 const PAGE: &str = include_str!("../../docs/guides/idempotent-receivers.md");
 
-/// A receiver in its own process group, since `go run` starts another process.
+/// A receiver in its own process group.
 struct Receiver(Child);
 
 impl Drop for Receiver {
@@ -29,12 +33,23 @@ impl Drop for Receiver {
     }
 }
 
-/// Posts the message once and answers the status.
-fn post(port: u16, id: &str, body: &str) -> Option<String> {
+const KEY: &[u8] = b"the key of the receivers";
+
+/// Returns the headers of a webhook that is signed with [`KEY`].
+pub fn signed(id: &str, body: &str) -> String {
+    let now = UNIX_EPOCH.elapsed().expect("a time").as_secs();
+    let mac = Hmac::<sha2::Sha256>::new_from_slice(KEY).expect("a key").chain_update(format!("{id}.{now}.{body}"));
+    let signature = STANDARD.encode(mac.finalize().into_bytes());
+    format!("webhook-id: {id}\r\nwebhook-timestamp: {now}\r\nwebhook-signature: v1,{signature}\r\n")
+}
+
+/// Posts JSON and returns the status.
+pub fn post(port: u16, path: &str, headers: &str, body: &str) -> Option<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     let length = body.len();
-    let head =
-        format!("POST / HTTP/1.1\r\nhost: t\r\nconnection: close\r\nwebhook-id: {id}\r\ncontent-length: {length}");
+    let head = format!(
+        "POST {path} HTTP/1.1\r\nhost: t\r\nconnection: close\r\n{headers}content-type: application/json\r\ncontent-length: {length}"
+    );
     stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).ok()?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).ok()?;
@@ -49,7 +64,7 @@ fn eight_at_once(port: u16, id: &str, body: &str) -> Vec<Option<String>> {
     let start = Barrier::new(8);
     let send = || {
         start.wait();
-        post(port, id, body)
+        post(port, "/", &signed(id, body), body)
     };
     std::thread::scope(|scope| {
         let requests: Vec<_> = (0..8).map(|_| scope.spawn(send)).collect();
@@ -67,15 +82,18 @@ fn works_once(heading: &str, file: &str, command: impl FnOnce(&std::path::Path) 
     let program = stage.path().join(file);
     std::fs::write(&program, block(PAGE, heading).replace("8080", &port.to_string())).expect("written");
     let mut command = command(&program);
-    command.env("DATABASE_URL", tcp_url(&proxy, &stage.database)).process_group(0);
+    let key = format!("whsec_{}", STANDARD.encode(KEY));
+    command.env("WEBHOOK_KEY", &key).env("DATABASE_URL", tcp_url(&proxy, &stage.database)).process_group(0);
     let _receiver = Receiver(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it starts"));
     assert!(wait_for(PATIENCE, || TcpStream::connect(("127.0.0.1", port)).is_ok()), "it never listened");
     let target = format!("http://127.0.0.1:{port}");
-    let manifest =
-        format!("topics = [\"orders\"]\n[grants]\nhosts = [\"{target}\"]\n[settings]\nurl = \"{target}/\"\n");
+    stage.configure("[secrets]\nKEY = { env = 'KEY' }");
+    let manifest = format!(
+        "topics = ['orders']\n[grants]\nhosts = ['{target}']\nsecrets.KEY = []\n[settings]\nurl = '{target}/'\nsecret = 'KEY'\n"
+    );
     stage.install("webhook", &guests::plugin("webhook"), &manifest);
-    let id = stage.publish("orders", r#"{"order": 7}"#);
-    let _relay = stage.relay();
+    let id = stage.publish("orders", r#"{"order": 7, "note": "naïve"}"#);
+    let _relay = stage.relay_in(&[("KEY", &key)]);
     stage.wait_until(&id, "delivered");
 
     let again = eight_at_once(port, &id, r#"{"order": 7}"#);
@@ -85,6 +103,8 @@ fn works_once(heading: &str, file: &str, command: impl FnOnce(&std::path::Path) 
         .flat_map(|order| eight_at_once(port, &uuid::Uuid::now_v7().to_string(), &format!("{{\"order\": {order}}}")))
         .collect();
 
+    let forged = post(port, "/", &signed(&uuid::Uuid::now_v7().to_string(), "{}"), r#"{"order": 7}"#);
+    assert_eq!(forged.as_deref(), Some("401"));
     let all_are_taken = |statuses: &[Option<String>]| statuses.iter().all(|status| status.as_deref() == Some("204"));
     assert!(all_are_taken(&again), "{again:?}");
     assert!(all_are_taken(&fresh), "{fresh:?}");
@@ -114,12 +134,11 @@ fn javascript() {
 }
 
 #[test]
+#[ignore = "tests/long frameworks"]
 fn go() {
     works_once("Go", "receiver.go", |program| {
-        let mut command = crate::go::command("go-pq");
-        // A first build compiles Go's library, which may take longer than a receiver may take to listen.
-        let built = program.with_extension("");
-        assert!(command.args(["build", "-o"]).arg(&built).arg(program).status().expect("go starts").success());
-        Command::new(built)
+        let folder = program.parent().expect("a folder");
+        crate::go::build(folder, &["-o", "receiver", "receiver.go"]);
+        Command::new(folder.join("receiver"))
     });
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use outboxd_test_support::mysql::TestMySql;
+use outboxd_test_support::pgbouncer::TestPgBouncer;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::proxy::Proxy;
 use outboxd_test_support::tools::tool;
@@ -33,6 +34,19 @@ impl Shop {
         let proxy = Proxy::before_postgres(TestPostgres::shared().socket_folder());
         let url = tcp_url(&proxy, &stage.database);
         execute(&stage.database, ORDERS);
+        Shop { stage, proxy: Some(proxy), url }
+    }
+
+    /// Behind PgBouncer, with the orders and the outbox in the schema `app`. `parameters` end the URL.
+    fn pooled(parameters: &str) -> Shop {
+        let stage = Stage::postgres();
+        let name = database_name(&stage.database);
+        execute(&stage.database, &format!("create schema app; alter database {name} set search_path = app"));
+        execute(&stage.database, ORDERS);
+        stage.replace_setting("admin = ", "table = 'app.outbox'\nadmin = ");
+        stage.outboxd(&["migrate"]).ok();
+        let proxy = Proxy::before(TestPgBouncer::shared().socket());
+        let url = tcp_url(&proxy, &stage.database) + parameters;
         Shop { stage, proxy: Some(proxy), url }
     }
 
@@ -94,9 +108,8 @@ fn python(shop: &Shop, file: &str, heading: &str) {
     shop.assert_one_order_published();
 }
 
-fn node(file: &str, heading: &str) {
+fn node(shop: &Shop, file: &str, heading: &str) {
     let node = tool("node");
-    let shop = Shop::postgres();
     shop.run(Command::new("node").env("NODE_PATH", node.join("node_modules")).arg(shop.write(file, heading)));
     shop.assert_one_order_published();
 }
@@ -128,12 +141,12 @@ fn sqlite3() {
 
 #[test]
 fn node_pg() {
-    node("pg.js", "Node, pg");
+    node(&Shop::postgres(), "pg.js", "Node, pg");
 }
 
 #[test]
 fn node_drizzle() {
-    node("drizzle.js", "Node, Drizzle");
+    node(&Shop::postgres(), "drizzle.js", "Node, Drizzle");
 }
 
 #[test]
@@ -144,36 +157,56 @@ fn sql_on_mysql() {
 }
 
 #[test]
+#[ignore = "tests/long frameworks"]
 fn go_on_postgres() {
-    go(&Shop::postgres(), "go-pq", "shop.go", "Go");
+    for driver in ["pgx", "postgres"] {
+        go(&Shop::postgres(), driver, "shop.go", "Go");
+    }
 }
 
 #[test]
+#[ignore = "tests/long frameworks"]
 fn go_on_mysql() {
-    go(&Shop::mysql("NAME@tcp(127.0.0.1:PORT)/NAME"), "go-mysql", "shop_mysql.go", "Go, go-sql-driver");
+    go(&Shop::mysql("NAME@tcp(127.0.0.1:PORT)/NAME"), "mysql", "shop_mysql.go", "Go, go-sql-driver");
 }
 
 fn go(shop: &Shop, driver: &str, file: &str, heading: &str) {
-    let mut command = crate::go::command(driver);
-    shop.run(command.arg("run").arg(shop.write(file, heading)));
+    let source = shop.write(file, heading);
+    crate::go::build(shop.stage.path(), &["-o", "shop", source.to_str().expect("UTF-8")]);
+    shop.run(Command::new(shop.stage.path().join("shop")).env("DRIVER", driver));
     shop.assert_one_order_published();
 }
 
 #[test]
+#[ignore = "tests/long frameworks"]
 fn java_on_postgres() {
-    java(&Shop::postgres(), "postgresql.jar", "Java, JDBC");
+    java(&Shop::postgres(), "Java, JDBC");
 }
 
 #[test]
+#[ignore = "tests/long frameworks"]
 fn java_on_mysql() {
-    java(&Shop::mysql("jdbc:mariadb://127.0.0.1:PORT/NAME?user=NAME"), "mariadb-java-client.jar", "Java, Connector/J");
+    let driver = if TestMySql::is_mariadb() { "mariadb" } else { "mysql" };
+    java(&Shop::mysql(&format!("jdbc:{driver}://127.0.0.1:PORT/NAME?user=NAME")), "Java, Connector/J");
 }
 
-fn java(shop: &Shop, driver: &str, heading: &str) {
-    let (jdbc, _) = (tool("jdbc"), tool("jdk"));
+fn java(shop: &Shop, heading: &str) {
+    let (jars, _) = (tool("spring"), tool("jdk"));
     let program = shop.write("Shop.java", heading);
-    shop.run(Command::new("java").arg("-cp").arg(jdbc.join(driver)).arg(program));
+    shop.run(Command::new("java").arg("-cp").arg(jars.join("*")).arg(program));
     shop.assert_one_order_published();
+}
+
+#[test]
+#[ignore = "tests/long frameworks"]
+fn recipes_with_a_pooler_and_another_schema() {
+    for (file, heading) in [("psycopg.py", "psycopg"), ("sqlalchemy.py", "SQLAlchemy"), ("django.py", "Django")] {
+        python(&Shop::pooled(""), file, heading);
+    }
+    node(&Shop::pooled(""), "pg.js", "Node, pg");
+    node(&Shop::pooled(""), "drizzle.js", "Node, Drizzle");
+    go(&Shop::pooled("&default_query_exec_mode=exec"), "pgx", "shop.go", "Go");
+    java(&Shop::pooled("&prepareThreshold=0"), "Java, JDBC");
 }
 
 /// Runs the page's command and a migration on an empty database. A relay must then find the table up to date.
@@ -207,4 +240,25 @@ fn alembic_holds_the_table() {
 #[test]
 fn django_holds_the_table() {
     migrated_by("django_migration.py", "Django migrations", &[]);
+}
+
+#[test]
+fn a_relay_that_may_not_migrate_waits_for_an_absent_or_incomplete_outbox() {
+    for damage in ["", "drop table outbox_keys"] {
+        let stage = Stage::sqlite();
+        stage.replace_setting("admin = ", "migrate = 'off'\nadmin = ");
+        match damage {
+            "" => stage.replace_setting("admin = ", "table = 'absent'\nadmin = "),
+            _ => execute(&stage.database, damage),
+        }
+        std::fs::write(stage.plugins().join("orders.toml"), "component = 'builtin:print'\ntopics = ['orders']")
+            .unwrap();
+        assert!(stage.outboxd(&["run", "--once"]).fails(1).contains("outboxd migrate"));
+        let relay = stage.relay();
+        relay.wait_for_log("opening the outbox fails");
+
+        stage.outboxd(&["migrate"]).ok();
+
+        stage.wait_until(stage.outboxd(&["publish", "orders", "--payload", "{}"]).ok().trim(), "delivered");
+    }
 }

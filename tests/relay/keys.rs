@@ -148,7 +148,7 @@ fn the_commands_of_the_page_run() {
     for decides in [redrive, skip] {
         let stage = Stage::sqlite();
         stage.install("orders", &guests::guest("verbs"), manifest);
-        let publish = ["publish", topic, "--key", "customer-7", "--payload", r#"{"do":"cancel"}"#];
+        let publish = ["publish", topic, "--key", "order-7", "--payload", r#"{"do":"cancel"}"#];
         let head = stage.outboxd(&publish).ok();
         stage.outboxd(&publish).ok();
         stage.outboxd(&["run", "--once"]).ok();

@@ -17,7 +17,7 @@ const PAYLOAD: &str = r#"{"b": 1.10,  "a": "é 😀 &x=1+2%41 <\"> {{secret:AWS_
 /// The README's manifest, with the emulator in the place of AWS, and without order.
 fn manifest(moto: &Moto, queue: &str) -> String {
     let manifest = block(README, "aws").replace("https://sqs.eu-west-1.amazonaws.com", &moto.account.endpoint);
-    let manifest = manifest.replace("[\"orders.created\"]\nordered = true", "[\"orders.*\"]");
+    let manifest = manifest.replace("[\"orders\"]\nordered = true", "[\"orders.*\"]");
     manifest.replace("orders.fifo", queue) + "region = \"eu-west-1\"\n" + NUMBER
 }
 

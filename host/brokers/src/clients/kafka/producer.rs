@@ -13,7 +13,7 @@ use rdkafka::metadata::Metadata;
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer as _};
 use rdkafka::{ClientContext, Offset};
 use tokio::sync::{oneshot, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::config::Config;
 use super::errors::{NO_RESPONSE, connection_error, describe, is_silence, logged_error};
@@ -26,6 +26,8 @@ use crate::options::Protocol;
 
 /// librdkafka repeats an error every 30 s while it lasts.
 const TROUBLE_LASTS: Duration = Duration::from_secs(40);
+/// A request can fail before another thread has passed on the log line that says why.
+const CAUSE_FOLLOWS_WITHIN: Duration = Duration::from_secs(1);
 /// A wait for the first connection ends this soon after its caller has given up.
 const CONNECTION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -189,7 +191,14 @@ impl Producer {
             }
         };
         std::thread::Builder::new().spawn(ask).map_err(|error| SendError::Unavailable(error.to_string()))?;
-        response.await.ok().and_then(Result::ok).ok_or_else(|| self.cause())
+        let deadline = Instant::now() + limit;
+        if let Ok(Ok(metadata)) = response.await {
+            return Ok(metadata);
+        }
+        let mut trouble = self.trouble.subscribe();
+        let is_explained = trouble.wait_for(|trouble| trouble.recent().is_some());
+        timeout_at(deadline.min(Instant::now() + CAUSE_FOLLOWS_WITHIN), is_explained).await.ok();
+        Err(self.cause())
     }
 
     /// Waits until the credentials are rejected or, with `or_all_down`, until each server has failed once. librdkafka

@@ -1,5 +1,6 @@
 //! The clients of the protocols. No other part of the program names their crates.
 
+mod advice;
 #[cfg(feature = "kafka")]
 mod kafka;
 #[cfg(feature = "nats")]
@@ -12,12 +13,22 @@ pub(crate) mod smtp;
 
 use std::sync::Arc;
 
+use futures::FutureExt as _;
+
 use super::connection::Connection;
 use super::message::SendError;
 use super::route::Route;
 
 /// Opens a connection and logs in. The error is `Denied` or `Unavailable`.
 pub async fn connect(route: &Route) -> Result<Arc<dyn Connection>, SendError> {
+    // The box hides the clients' futures, which nest too deeply for the compiler's check that they are `Send`.
+    open(route).boxed().await.map_err(|error| match (&error, advice::about_tls(&error.to_string(), &route.options)) {
+        (SendError::Unavailable(why), Some(advice)) => SendError::Unavailable(format!("{why}; {advice}")),
+        _ => error,
+    })
+}
+
+async fn open(route: &Route) -> Result<Arc<dyn Connection>, SendError> {
     match route.options.protocol {
         #[cfg(feature = "kafka")]
         super::options::Protocol::Kafka => Ok(Arc::new(kafka::connect(route).await?)),

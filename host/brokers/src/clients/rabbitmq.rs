@@ -108,6 +108,7 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<lapi
         Some((AMQPErrorKind::Hard(AMQPHardError::NOTALLOWED), why)) => {
             SendError::Denied(format!("the connection is not allowed: {why}"))
         }
+        _ if matches!(error.kind(), ErrorKind::ParsingError(_)) => unavailable("the response is not AMQP"),
         _ => unavailable(error),
     })
 }

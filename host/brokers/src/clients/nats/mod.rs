@@ -5,7 +5,7 @@ mod replies;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_nats::client::RequestErrorKind;
 use async_nats::connection::State;
@@ -14,6 +14,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use secrecy::ExposeSecret as _;
 use serde_json::json;
+use tokio::sync::Mutex;
 use tokio::sync::broadcast::{self, error::RecvError};
 
 use crate::connection::Connection;
@@ -37,18 +38,14 @@ pub(super) struct Nats {
     /// The server denies the subscription for replies only once, though no later reply arrives either.
     inbox_denial: Arc<OnceLock<SendError>>,
     may_list_streams: AtomicBool,
+    /// The server accepts larger messages than it announced to this connection.
+    is_outdated: AtomicBool,
+    limit_asked_at: Mutex<Instant>,
     route: Route,
 }
 
 pub(super) async fn connect(route: &Route) -> Result<Nats, SendError> {
-    let opened = route.first(|server, address| open(route, server, address)).await;
-    opened.map_err(|error| match error {
-        // Such a server waits for the handshake, while the client waits for the greeting.
-        SendError::Unavailable(why) if !route.options.nats.tls_first && why.contains("no response") => {
-            SendError::Unavailable(format!("{why}; if the server has handshake_first, set tls_first = true"))
-        }
-        error => error,
-    })
+    route.first(|server, address| open(route, server, address)).await
 }
 
 /// The client gets one checked address, and learns no other from the server.
@@ -82,9 +79,21 @@ async fn open(route: &Route, server: Server, address: SocketAddr) -> Result<Nats
         ConnectErrorKind::Authentication | ConnectErrorKind::AuthorizationViolation => {
             SendError::Denied(format!("{LOGIN_REFUSED}: {}", error.kind()))
         }
+        // The client's own text names its functions.
+        ConnectErrorKind::Tls if error.to_string().contains("does not offer") => {
+            SendError::Unavailable("the server does not offer TLS".into())
+        }
         _ => SendError::Unavailable(error.to_string()),
     })?;
-    Ok(Nats { client, events, inbox_denial, may_list_streams: AtomicBool::new(true), route: route.clone() })
+    Ok(Nats {
+        client,
+        events,
+        inbox_denial,
+        may_list_streams: true.into(),
+        is_outdated: false.into(),
+        limit_asked_at: Instant::now().into(),
+        route: route.clone(),
+    })
 }
 
 fn login(login: &Login) -> Result<ConnectOptions, SendError> {
@@ -114,13 +123,33 @@ impl Nats {
             reply = self.client.send_request(subject.to_owned(), request) => reply,
             error = bad_news(events, subject, &self.route.options.nats.inbox_prefix) => return Err(error),
         };
-        reply.map(|reply| Some(reply.payload)).or_else(|error| match error.kind() {
+        let error = match reply {
+            Ok(reply) => return Ok(Some(reply.payload)),
+            Err(error) => error,
+        };
+        match error.kind() {
             RequestErrorKind::NoResponders => Ok(None),
+            RequestErrorKind::MaxPayloadExceeded if self.has_higher_limit().await => {
+                Err(SendError::Unavailable("the server has raised max_payload, which needs a new connection".into()))
+            }
             RequestErrorKind::InvalidSubject | RequestErrorKind::MaxPayloadExceeded => {
                 Err(SendError::Refused(error.to_string()))
             }
             _ => Err(SendError::Unknown(error.to_string())),
-        })
+        }
+    }
+
+    /// The client enforces the `max_payload` of the server's greeting. After a reload, only a new connection learns of a change.
+    async fn has_higher_limit(&self) -> bool {
+        let since = Instant::now();
+        let mut asked_at = self.limit_asked_at.lock().await;
+        // Messages that have waited together share one connection.
+        if *asked_at < since {
+            *asked_at = Instant::now();
+            let is_higher = |new: Nats| new.client.max_payload() > self.client.max_payload();
+            self.is_outdated.fetch_or(connect(&self.route).await.is_ok_and(is_higher), Ordering::Relaxed);
+        }
+        self.is_outdated.load(Ordering::Relaxed)
     }
 
     /// Finds out why nobody listens to a subject: no stream has it, or its stream is electing a leader.
@@ -159,7 +188,7 @@ impl Connection for Nats {
 
     /// Only a new connection subscribes again, and so notices a permission that was added.
     fn needs_renewal(&self) -> bool {
-        self.inbox_denial.get().is_some()
+        self.inbox_denial.get().is_some() || self.is_outdated.load(Ordering::Relaxed)
     }
 }
 

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use outboxd::brokers::{Brokers, Outgoing, Protocol};
 use outboxd_test_support::proxy::Fashion;
 use outboxd_test_support::wait_for;
-use rdkafka::types::RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED;
 
 use crate::servers::{Peer, message, route};
 use crate::shop::{MANIFEST, Shop as _, numbered};
@@ -14,9 +13,6 @@ use outboxd_test_support::stage::{PATIENCE, Stage};
 pub fn each_message_of_a_batch_gets_its_own_result(peer: &Peer) {
     let topic = peer.destination();
     let forbidden = if peer.protocol == Protocol::Amqp { "no-queue" } else { "forbidden" };
-    if peer.protocol == Protocol::Kafka {
-        peer.mock().topic_error(forbidden, RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED);
-    }
     // RabbitMQ and NATS enforce a limit of their own, below the relay's.
     let too_large = if matches!(peer.protocol, Protocol::Amqp | Protocol::Nats) { 200_000 } else { 9 << 20 };
     let (messages, expected): (Vec<_>, Vec<_>) = (0..60)

@@ -18,9 +18,10 @@ use outboxd_test_support::stage::{PATIENCE, RelayProcess, Stage};
 const MESSAGES: usize = 400;
 /// Confirmations are this late before a fault, so that it finds sends under way.
 const DELAY: Duration = Duration::from_millis(150);
+const NETWORK_AND_RELAY: [Fault; 4] = [Fault::Cut, Fault::SwallowedConfirmations, Fault::Silence, Fault::KilledRelay];
 
 #[derive(Clone, Copy, Debug)]
-pub enum Fault {
+enum Fault {
     Cut,
     SwallowedConfirmations,
     /// Open connections stay silent for ever, as when a host vanishes.
@@ -29,15 +30,21 @@ pub enum Fault {
     KilledBroker,
 }
 
-pub fn with_kills(protocol: Protocol) {
-    use Fault::*;
-    let peer = Peer::start(protocol);
-    let faults = [Cut, SwallowedConfirmations, Silence, KilledRelay, KilledBroker];
-    with_faults(&format!("{protocol:?}").to_lowercase(), &peer, &peer.proxy(), &faults);
+/// Kafka takes long to restart, so only `kafka_cluster.rs` kills it.
+pub fn on_one_broker(protocol: Protocol) {
+    match protocol {
+        Protocol::Kafka => with_faults(&Peer::shared(protocol), &NETWORK_AND_RELAY),
+        _ => with_kills(protocol),
+    }
 }
 
-pub fn with_faults(name: &str, peer: &Peer, proxy: &Proxy, faults: &[Fault]) {
-    let mut run = ChaosRun::begin(&format!("broker {name}"));
+pub fn with_kills(protocol: Protocol) {
+    with_faults(&Peer::start(protocol), &[&NETWORK_AND_RELAY[..], &[Fault::KilledBroker]].concat());
+}
+
+fn with_faults(peer: &Peer, faults: &[Fault]) {
+    let proxy = peer.proxy();
+    let mut run = ChaosRun::begin(&format!("broker {}", peer.scheme()));
     let (stage, topic) = (Stage::postgres(), peer.destination());
     stage.broker(&peer.url_at(proxy.port()), "timeout = \"2s\"");
     stage.lease("4s");
@@ -55,7 +62,7 @@ pub fn with_faults(name: &str, peer: &Peer, proxy: &Proxy, faults: &[Fault]) {
         let payloads = numbered(before..before + MESSAGES);
         published.extend(stage.publish_lines(&topic, &payloads).into_iter().zip(payloads));
         assert!(wait_for(PATIENCE, || delivered(&stage) > before), "nothing is delivered before {fault:?}");
-        strike(*fault, peer, proxy, &stage, &mut relays[0]);
+        strike(*fault, peer, &proxy, &stage, &mut relays[0]);
         proxy.behave(Fashion::Forward);
         stage.wait_until_delivered(published.len());
     }

@@ -1,4 +1,6 @@
-//! Runs docs/guides/debezium.md. The expected bytes are those of Debezium 3.6 with Kafka 4.3's converters.
+//! Runs docs/guides/debezium.md. The expected bytes are Debezium's, which `switch.rs` compares with a real one.
+
+mod switch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -10,32 +12,43 @@ use outboxd_test_support::sql::{execute, number};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 use outboxd_test_support::wait_for;
 
-use crate::servers::mock::PARTITIONS;
+use crate::servers::kafka::PARTITIONS;
 use crate::servers::{Peer, Stored};
 use crate::shop::Shop as _;
 
 const GUIDE: &str = include_str!("../../../docs/guides/debezium.md");
-const TOPIC: &str = "outbox.event.order";
 const TRACEPARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
 struct Migration {
     stage: Stage,
     peer: Peer,
+    /// Replaces the guide's `outbox.event.`, because the tests share a broker.
+    prefix: String,
     is_postgres: bool,
 }
 
 impl Migration {
+    /// Follows the guide's first step.
+    fn prepare(stage: Stage) -> Migration {
+        let (peer, prefix) = (Peer::shared(Kafka), format!("outbox{}.event.", fastrand::u32(..)));
+        stage.broker(&peer.url(), "");
+        let migration = Migration { is_postgres: stage.database.starts_with("postgres"), stage, peer, prefix };
+        migration.peer.create(&migration.topic());
+        migration.configure("");
+        migration
+    }
+
     /// Follows the guide up to the trigger.
     fn start(stage: Stage) -> Migration {
-        let peer = Peer::start(Kafka);
-        peer.create(TOPIC);
-        stage.broker(&peer.url(), "");
-        let migration = Migration { is_postgres: stage.database.starts_with("postgres"), stage, peer };
-        migration.configure("");
+        let migration = Migration::prepare(stage);
         migration.run("2. Pause the topics");
         let payload = if migration.is_postgres { "jsonb" } else { "json" };
         migration.create_table(["bigint", "varchar(255)", payload], migration.trigger());
         migration
+    }
+
+    fn topic(&self) -> String {
+        format!("{}order", self.prefix)
     }
 
     fn trigger(&self) -> &'static str {
@@ -57,13 +70,20 @@ impl Migration {
 
     fn configure(&self, settings: &str) {
         let compact = if self.is_mysql() { "compact_json = \"true\"\n" } else { "" };
-        self.stage.manifest(&[block(GUIDE, "1. Configure outboxd"), compact, settings].concat());
+        let manifest = block(GUIDE, "1. Configure outboxd").replace("outbox.event.", &self.prefix);
+        self.stage.manifest(&[&manifest, compact, settings].concat());
     }
 
     fn run(&self, heading: &str) {
         for line in block(GUIDE, heading).lines() {
             self.stage.outboxd(&line.split(' ').skip(1).collect::<Vec<_>>()).ok();
         }
+    }
+
+    /// Runs the last command of the way back.
+    fn purge(&self) {
+        let purge = blocks(GUIDE, "sh").pop().expect("the last command");
+        self.stage.outboxd(&Vec::from_iter(purge.split_whitespace().skip(1))).ok();
     }
 
     /// Inserts rows and deletes them in the same transaction.
@@ -86,7 +106,7 @@ impl Migration {
     }
 
     fn records(&self) -> BTreeMap<String, Stored> {
-        self.peer.read(TOPIC).into_iter().map(|record| (record.headers["id"].clone(), record)).collect()
+        self.peer.read(&self.topic()).into_iter().map(|record| (record.headers["id"].clone(), record)).collect()
     }
 }
 
@@ -158,8 +178,7 @@ fn nothing_is_sent_before_the_cutover_or_after_the_way_back(migration: Migration
         assert_eq!(migration.delivered(), delivered, "{step}");
     }
 
-    let purge = blocks(GUIDE, "sh").pop().expect("the last command");
-    migration.stage.outboxd(&Vec::from_iter(purge.split_whitespace().skip(1))).ok();
+    migration.purge();
     migration.run("5. Resume the topics");
     migration.deliver();
 
@@ -185,7 +204,7 @@ fn kills_lose_and_reorder_nothing(migration: Migration) {
     let _relay = migration.stage.relay();
     migration.stage.wait_until_delivered(EVENTS);
 
-    let records = migration.peer.read(TOPIC);
+    let records = migration.peer.read(&migration.topic());
     let mut seen = BTreeSet::new();
     let mut arrivals = BTreeMap::<_, Vec<usize>>::new();
     for record in records.iter().filter(|record| seen.insert(&record.headers["id"])) {
@@ -210,7 +229,7 @@ fn one_busy_key_stays_in_order(migration: Migration) {
     migration.stage.wait_until_delivered(EVENTS);
 
     println!("{:.0} events a second", EVENTS as f64 / started.elapsed().as_secs_f64());
-    let ids = migration.peer.read(TOPIC).into_iter().map(|record| record.headers["id"].clone());
+    let ids = migration.peer.read(&migration.topic()).into_iter().map(|record| record.headers["id"].clone());
     assert!(ids.eq((0..EVENTS).map(|n| n.to_string())));
 }
 
@@ -241,8 +260,8 @@ on_both_databases!(
     each_converter_writes_debeziums_bytes,
     binary_columns_arrive_unchanged,
     nothing_is_sent_before_the_cutover_or_after_the_way_back,
-    #[ignore = "slow: tests/long debezium"]
+    #[ignore = "tests/long debezium runs it"]
     kills_lose_and_reorder_nothing,
-    #[ignore = "slow: tests/long debezium"]
+    #[ignore = "tests/long debezium runs it"]
     one_busy_key_stays_in_order
 );

@@ -3,10 +3,9 @@
 use outboxd::brokers::Protocol;
 use outboxd_test_support::proxy::Fashion;
 use outboxd_test_support::wait_for;
-use rdkafka::types::RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED;
 
 use crate::servers::Peer;
-use crate::shop::Shop as _;
+use crate::shop::{MANIFEST, Shop as _};
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
 pub fn a_message_arrives_with_its_id_key_and_headers(peer: &Peer) {
@@ -60,12 +59,23 @@ pub fn a_cut_between_send_and_confirmation_repeats_the_id_at_most(peer: &Peer) {
     assert!(copies.len() == 1 || matches!(peer.protocol, Protocol::Kafka | Protocol::Amqp), "{copies:?}");
 }
 
+pub fn a_recreated_destination_gets_its_messages(peer: &Peer) {
+    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    // With one key, Kafka's new partition gets a sequence number that doesn't start at 0.
+    stage.manifest(&format!("{MANIFEST}key = 'c-7'\n"));
+    let _relay = stage.relay();
+    stage.deliver(&topic);
+
+    peer.delete(&topic);
+    peer.create(&topic);
+
+    let id = stage.deliver(&topic);
+    assert_eq!(peer.ids(&topic), [id]);
+}
+
 pub fn a_message_without_the_right_waits_and_others_pass(peer: &Peer) {
     let (forbidden, words) = match peer.protocol {
-        Protocol::Kafka => {
-            peer.mock().topic_error("forbidden", RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED);
-            ("forbidden", "authorization failed")
-        }
+        Protocol::Kafka => ("forbidden", "authorization failed"),
         Protocol::Amqp => ("amq.fanout/any", "ACCESS_REFUSED"),
         Protocol::Nats => ("forbidden", "allow the relay's user to publish"),
         Protocol::Redis => ("forbidden", "permissions"),

@@ -2,33 +2,31 @@
 
 use outboxd::brokers::Protocol::Kafka;
 use outboxd_test_support::stage::Stage;
-use rdkafka::types::RDKafkaApiKey::Produce;
-use rdkafka::types::RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_TIMESTAMP;
 
 use crate::servers::Peer;
 use crate::shop::{MANIFEST, Shop as _, numbered};
 
 #[test]
 fn headers_choose_the_partition_and_the_timestamp() {
-    let peer = Peer::start(Kafka);
+    let peer = Peer::shared(Kafka);
     let topic = peer.destination();
     let stage = Stage::sending_to(&peer.url(), "");
     stage.manifest(&format!("{MANIFEST}partition = '{{header.p}}'\ntimestamp_ms = '{{header.t}}'"));
     let _relay = stage.relay();
-    let publish = |partition| {
-        let args = ["publish", &topic, "--key", "k", "--payload", "{}", "--header", partition, "--header", "t=1500"];
+    let publish_at = |partition, time| {
+        let args = ["publish", &topic, "--key", "k", "--payload", "{}", "--header", partition, "--header", time];
         stage.outboxd(&args).ok().trim().to_owned()
     };
+    let publish = |partition| publish_at(partition, "t=1500");
 
     stage.wait_until(&publish("p=0"), "delivered");
     stage.wait_until(&publish("p=5"), "delivered");
     let invalid = stage.wait_until(&publish("p=five"), "dead");
-    peer.mock().request_errors(Produce, &[RD_KAFKA_RESP_ERR_INVALID_TIMESTAMP; 2]);
-    let too_old = stage.wait_until(&publish("p=1"), "dead");
+    let too_late = stage.wait_until(&publish_at("p=1", "t=9999999999999"), "dead");
     stage.wait_for_retry(&publish("p=70"), &["has no partition 70"]);
 
     assert!(invalid["last_error"].to_string().contains("must be a whole number"), "{invalid}");
-    assert!(too_old["last_error"].to_string().contains("the timestamp is outside"), "{too_old}");
+    assert!(too_late["last_error"].to_string().contains("the timestamp is outside"), "{too_late}");
     let records = peer.read(&topic);
     assert_eq!(records.len(), 2);
     for record in records {
@@ -39,7 +37,7 @@ fn headers_choose_the_partition_and_the_timestamp() {
 
 #[test]
 fn a_handler_sets_the_options_too() {
-    let peer = Peer::start(Kafka);
+    let peer = Peer::shared(Kafka);
     let topic = peer.destination();
     let stage = Stage::sending_to(&peer.url(), "");
     stage.manifest(&MANIFEST.replace("component = \"builtin:broker\"", ""));
@@ -60,7 +58,7 @@ fn a_handler_sets_the_options_too() {
 
 #[test]
 fn a_relay_warns_once_about_an_order_that_it_does_not_keep() {
-    let peer = Peer::start(Kafka);
+    let peer = Peer::shared(Kafka);
     for topic in ["created", "paid"] {
         peer.create(topic);
     }
@@ -80,14 +78,14 @@ fn a_relay_warns_once_about_an_order_that_it_does_not_keep() {
 
         let log = stage.outboxd(&["run", "--once"]).stderr;
 
-        let warnings = ["without order", "order holds only within a topic"].map(|words| log.matches(words).count());
+        let warnings = ["without order", "both feed"].map(|words| log.matches(words).count());
         assert_eq!(warnings, expected, "{keys} {settings}: {log}");
     }
 }
 
 #[test]
 fn each_copy_of_a_batch_records_its_own_send_and_counts_for_the_order() {
-    let peer = Peer::start(Kafka);
+    let peer = Peer::shared(Kafka);
     peer.create("all");
     let stage = Stage::sending_to(&peer.url(), "");
     let subscriber = MANIFEST.replace("topics =", "subscribe =");
@@ -101,5 +99,5 @@ fn each_copy_of_a_batch_records_its_own_send_and_counts_for_the_order() {
         let copy = stage.show(stage.show(&id)["copies"][0]["id"].as_str().unwrap());
         assert_eq!(copy["records"][0]["exchanges"].as_array().unwrap().len(), 1, "{copy}");
     }
-    assert!(log.contains("order holds only within a topic"), "{log}");
+    assert!(log.contains("both feed"), "{log}");
 }

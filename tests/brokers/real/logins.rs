@@ -8,22 +8,30 @@ use crate::shop::Shop as _;
 use outboxd_test_support::daemon::{Daemon, certificate};
 use outboxd_test_support::stage::Stage;
 
-/// A port with TLS, and its URL. NATS begins TLS within its protocol, so it gets a server of its own.
-pub fn secured(peer: &Peer, certificate: &str) -> (Daemon, String) {
-    let daemon = match peer.protocol {
+/// A port with TLS, and its URL with the login.
+pub struct Secured {
+    pub port: u16,
+    pub url: String,
+    _server: Option<Daemon>,
+}
+
+/// NATS begins TLS within its protocol, so it gets a server of its own.
+pub fn secured(peer: &Peer, certificate: &str) -> Secured {
+    let server = match peer.protocol {
         Protocol::Nats => {
             let tls = format!("cert_file: {certificate:?}, key_file: loopback.key, ca_file: ca.pem, verify: true");
-            programs::nats(&format!("{}tls {{ {tls} }}", programs::nats_users()))
+            Some(programs::nats(&format!("{}tls {{ {tls} }}", programs::nats_users())))
         }
-        Protocol::Kafka => {
-            let front = programs::front(peer.port, certificate, &format!("shop {PASSWORD}"));
-            peer.mock().advertise(1, "127.0.0.1", front.port);
-            front
-        }
-        Protocol::Amqp | Protocol::Redis | Protocol::Smtp => programs::front(peer.port, certificate, ""),
+        Protocol::Kafka => None,
+        Protocol::Amqp | Protocol::Redis | Protocol::Smtp => Some(programs::front(peer.port, certificate)),
     };
-    let url = format!("{}://shop:{PASSWORD}@127.0.0.1:{}", peer.scheme(), daemon.port);
-    (daemon, url)
+    let port = match (&server, certificate) {
+        (Some(server), _) => server.port,
+        (None, "expired.pem") => peer.kafka().ports.expired,
+        (None, "elsewhere.pem") => peer.kafka().ports.elsewhere,
+        (None, _) => peer.kafka().ports.secured,
+    };
+    Secured { port, url: format!("{}://shop:{PASSWORD}@127.0.0.1:{port}", peer.scheme()), _server: server }
 }
 
 fn identity() -> String {
@@ -37,20 +45,21 @@ pub fn tls_keys() -> String {
 pub fn certificates_and_passwords_are_checked(peer: &Peer) {
     let by_client = |rustls| if peer.protocol == Protocol::Kafka { "certificate verify failed" } else { rustls };
     for (wrong, words) in [("expired.pem", "expired"), ("elsewhere.pem", "not valid for")] {
-        let (_server, url) = secured(peer, wrong);
-        let stage = Stage::sending_to(&url, &tls_keys());
+        let server = secured(peer, wrong);
+        let stage = Stage::sending_to(&server.url, &tls_keys());
         let _relay = stage.relay();
         stage.wait_for_retry(&stage.publish("orders", "{}"), &["unavailable", by_client(words)]);
     }
 
-    let (topic, (_server, url)) = (peer.destination(), secured(peer, "good.pem"));
-    let stage = Stage::sending_to(&url, &tls_keys());
+    let (topic, server) = (peer.destination(), secured(peer, "good.pem"));
+    let url = &server.url;
+    let stage = Stage::sending_to(url, &tls_keys());
     stage.wait_for_finding("ok", "accepts the connection");
     stage.broker(&url.replace(PASSWORD, "wrong-canary"), &tls_keys());
     stage.wait_for_finding("fail", "the login is refused");
 
     // Without `ca` the machine's authorities count.
-    stage.broker(&url, &identity());
+    stage.broker(url, &identity());
     stage.wait_for_finding("fail", by_client("issuer is not trusted"));
     let authority = certificate("ca.pem");
     let relay = stage.relay_in(&[("SSL_CERT_FILE", authority.to_str().unwrap()), ("OUTBOXD_LOG", "debug")]);
@@ -59,4 +68,22 @@ pub fn certificates_and_passwords_are_checked(peer: &Peer) {
         _ => drop(stage.deliver(&topic)),
     }
     assert!(!relay.log().contains(PASSWORD));
+}
+
+/// `tls_port` belongs to the server itself, and requires a client certificate.
+pub fn a_missing_login_or_tls_is_named(peer: &Peer, tls_port: u16) {
+    let (stage, ca) = (Stage::sqlite(), format!("ca = {:?}\n", certificate("ca.pem")));
+    let without_login = format!("{}://127.0.0.1:{}", peer.scheme(), peer.port);
+    // NATS announces TLS, and its client starts it unasked.
+    let without_tls = if peer.protocol == Protocol::Nats { "set ca" } else { "whether it requires TLS" };
+    for (url, keys, words) in [
+        (without_login, "", "the login is refused"),
+        (peer.url_at(tls_port), "", without_tls),
+        (peer.url_at(tls_port), &ca, "requires a client certificate"),
+        (peer.url(), &ca, "check that this port uses TLS"),
+    ] {
+        stage.broker(&url, &format!("{keys}timeout = '5s'"));
+
+        stage.wait_for_finding("fail", words);
+    }
 }

@@ -8,6 +8,8 @@ mod each;
 mod events;
 mod exim;
 mod kafka;
+mod kafka_cluster;
+mod kafka_mock;
 mod kafka_producer;
 mod kafka_records;
 mod logins;
@@ -29,6 +31,7 @@ macro_rules! as_every_broker {
             each::a_message_arrives_with_its_id_key_and_headers,
             each::a_binary_payload_arrives_with_its_content_type,
             each::a_cut_between_send_and_confirmation_repeats_the_id_at_most,
+            each::a_recreated_destination_gets_its_messages,
             each::a_message_without_the_right_waits_and_others_pass,
             each::a_private_address_is_not_dialled_unless_it_is_allowed,
             batches::each_message_of_a_batch_gets_its_own_result,
@@ -42,7 +45,7 @@ macro_rules! as_every_broker {
 
         #[test]
         fn chaos_loses_nothing() {
-            super::chaos::with_kills($protocol);
+            super::chaos::on_one_broker($protocol);
         }
     };
     ($protocol:expr, $($module:ident::$behaviour:ident),*) => {

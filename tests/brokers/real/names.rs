@@ -32,7 +32,7 @@ fn with_hosts(stage: &Stage, command: &str) -> Command {
 /// librdkafka tries the addresses in a random order, and reports that all brokers are down after the first.
 #[test]
 fn kafka_is_found_at_one_of_several_addresses() {
-    let peer = Peer::start(Kafka);
+    let peer = Peer::shared(Kafka);
     let stage = Stage::sending_to(&format!("kafka://broker.test:{}", peer.port), "timeout = \"20s\"");
     point_name_at(&stage, &["127.0.0.1", "127.0.0.2", "127.0.0.3"]);
     let mut doctor = with_hosts(&stage, "doctor");

@@ -4,9 +4,61 @@ use outboxd::brokers::{Outgoing, connect};
 use super::{each, logins};
 use crate::servers::{Peer, Server, message, programs, route};
 use crate::shop::Shop as _;
-use outboxd_test_support::stage::Stage;
+use outboxd_test_support::process::{SIGHUP, send_signal};
+use outboxd_test_support::stage::{PATIENCE, Stage};
+use outboxd_test_support::wait_for;
 
 super::as_every_broker!(Nats);
+
+/// Replaces a part of the server's settings, which keeps its connections open.
+fn reload(peer: &Peer, old: &str, new: &str) {
+    let Server::Other(server) = &peer.server else { panic!("it is not NATS") };
+    let reloads = || server.output().matches("Reloaded server configuration").count();
+    assert!(wait_for(PATIENCE, || server.output().contains("Server is ready")));
+    let read = |name| std::fs::read_to_string(server.folder().join(name)).expect("a file");
+    let before = reloads();
+    std::fs::write(server.folder().join("nats.conf"), read("nats.conf").replace(old, new)).expect("written");
+    send_signal(read("pid").trim().parse().expect("a process ID"), SIGHUP);
+    assert!(wait_for(PATIENCE, || reloads() > before), "{}", server.output());
+}
+
+#[test]
+fn a_missing_login_or_tls_is_named() {
+    let peer = Peer::start(Nats);
+    let secured = logins::secured(&peer, "good.pem");
+    logins::a_missing_login_or_tls_is_named(&peer, secured.port);
+}
+
+#[test]
+fn a_redriven_message_passes_once_the_server_has_raised_its_limit() {
+    let server = programs::nats(&format!("max_payload: 2000\n{}", programs::nats_users()));
+    let peer = Peer::of(Nats, Server::Other(server));
+    let (stage, stream) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let (_relay, id) = (stage.relay(), stage.publish(&stream, &format!("{:?}", "x".repeat(5000))));
+    stage.wait_until(&id, "dead");
+
+    reload(&peer, "max_payload: 2000", "max_payload: 20000");
+    stage.outboxd(&["redrive", &id]).ok();
+
+    stage.wait_until(&id, "delivered");
+}
+
+#[test]
+fn a_message_waits_while_a_permission_is_revoked() {
+    let peer = Peer::start(Nats);
+    let (stage, stream) = (Stage::sending_to(&peer.url(), ""), peer.destination());
+    let _relay = stage.relay();
+    stage.deliver(&stream);
+
+    for (granted, revoked) in [("forbidden", stream.as_str()), ("_INBOX.>", "elsewhere.>")] {
+        reload(&peer, granted, revoked);
+        let id = stage.publish(&stream, "{}");
+        stage.wait_for_retry(&id, &["denied", "allow the relay's user"]);
+        reload(&peer, revoked, granted);
+
+        stage.wait_until(&id, "delivered");
+    }
+}
 
 #[test]
 fn a_message_waits_for_its_stream() {
@@ -66,7 +118,7 @@ fn acknowledgements_arrive_under_the_inbox_prefix() {
 #[test]
 fn tls_can_come_before_the_greeting() {
     let peer = Peer::start(Nats);
-    let front = programs::front(peer.port, "good.pem", "");
+    let front = programs::front(peer.port, "good.pem");
     let keys = format!("{}timeout = \"5s\"\n", logins::tls_keys());
     let stage = Stage::sending_to(&peer.url_at(front.port), &keys);
     stage.wait_for_finding("fail", "set tls_first = true");

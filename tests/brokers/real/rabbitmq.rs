@@ -5,8 +5,8 @@ use outboxd::brokers::Protocol::Amqp;
 use outboxd::brokers::{Brokers, Outgoing, SendError, connect};
 use serde_json::json;
 
-use super::each;
-use crate::servers::{Peer, Server, message, programs, route};
+use super::{each, logins};
+use crate::servers::{Peer, Server, client, message, programs, route};
 use crate::shop::{MANIFEST, Shop as _, get};
 use outboxd_test_support::stage::Stage;
 
@@ -16,6 +16,32 @@ super::as_every_broker!(Amqp);
 fn a_message_waits_for_its_queue() {
     let peer = Peer::shared(Amqp);
     each::a_message_waits_for_its_destination(&peer, "no queue accepts", |queue| peer.create(queue));
+}
+
+#[test]
+fn a_missing_login_or_tls_is_named() {
+    let peer = Peer::shared(Amqp);
+    let Server::RabbitMq(rabbitmq) = &peer.server else { panic!("it is not RabbitMQ") };
+    logins::a_missing_login_or_tls_is_named(&peer, rabbitmq.tls_port);
+}
+
+#[test]
+fn a_message_waits_while_its_exchange_is_deleted() {
+    let peer = Peer::shared(Amqp);
+    let queue = peer.destination();
+    let (stage, topic) = (Stage::sending_to(&peer.url(), ""), format!("{queue}/paid"));
+    let change_exchange = |verb| client(Amqp, peer.port, verb, &topic);
+    change_exchange("create");
+    let _relay = stage.relay();
+    let first = stage.deliver(&topic);
+
+    change_exchange("delete");
+    let id = stage.publish(&topic, "{}");
+    stage.wait_for_retry(&id, &["denied", "no exchange"]);
+    change_exchange("create");
+
+    stage.wait_until(&id, "delivered");
+    assert_eq!(peer.ids(&queue), [first, id]);
 }
 
 #[test]

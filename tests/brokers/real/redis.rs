@@ -1,9 +1,9 @@
 use outboxd::brokers::Protocol::Redis;
 use outboxd_test_support::wait_for;
 
-use super::each;
-use crate::servers::Peer;
+use super::{each, logins};
 use crate::servers::programs::{self, PASSWORD, redis_cli};
+use crate::servers::{Peer, Server};
 use crate::shop::{Shop as _, numbered};
 use outboxd_test_support::daemon::Daemon;
 use outboxd_test_support::port::reserve_port;
@@ -54,6 +54,30 @@ fn a_message_waits_while_its_key_holds_another_type() {
     each::a_message_waits_for_its_destination(&peer, "WRONGTYPE", |key| {
         drop(redis_cli(peer.port, &format!("DEL {key}")))
     });
+}
+
+#[test]
+fn a_missing_login_or_tls_is_named() {
+    let tls_port = reserve_port();
+    let files = "tls-cert-file good.pem\ntls-key-file loopback.key\ntls-ca-cert-file ca.pem";
+    let server = programs::redis(&format!("user default off\ntls-port {tls_port}\n{files}"));
+    logins::a_missing_login_or_tls_is_named(&Peer::of(Redis, Server::Other(server)), tls_port);
+}
+
+#[test]
+fn a_message_waits_while_a_permission_is_revoked() {
+    let peer = Peer::start(Redis);
+    let stage = Stage::sending_to(&peer.url(), "");
+    let _relay = stage.relay();
+    let first = stage.deliver("orders");
+
+    redis_cli(peer.port, "ACL SETUSER shop -xadd");
+    let id = stage.publish("orders", "{}");
+    stage.wait_for_retry(&id, &["denied"]);
+    redis_cli(peer.port, "ACL SETUSER shop +xadd");
+
+    stage.wait_until(&id, "delivered");
+    assert_eq!(peer.ids("orders"), [first, id]);
 }
 
 #[test]

@@ -18,7 +18,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 const QUIET: Duration = Duration::from_millis(700);
 
 pub fn a_rejected_password_is_tried_rarely_and_a_changed_one_at_once(peer: &Peer) {
-    let (server, _) = secured(peer, "good.pem");
+    let server = secured(peer, "good.pem");
     let proxy = Proxy::before_port(server.port);
     let mut route = route(&format!("{}://127.0.0.1:{}", peer.scheme(), proxy.port()));
     let identity = (certificate("good.pem"), certificate("loopback.key"));

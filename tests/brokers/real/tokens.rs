@@ -1,7 +1,10 @@
 //! Named credentials for Kafka, SMTP and the database. AWS's own libraries verify the IAM tokens.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use outboxd::brokers::Protocol::Kafka;
 use outboxd_test_support::postgres::TestPostgres;
 use outboxd_test_support::receiver::{Answer, Receiver};
@@ -9,7 +12,7 @@ use outboxd_test_support::tools::tool;
 use outboxd_test_support::{repository, wait_for};
 use serde_json::json;
 
-use super::logins::{secured, tls_keys};
+use super::logins::tls_keys;
 use super::smtp::Post;
 use crate::servers::Peer;
 use crate::shop::Shop as _;
@@ -33,14 +36,20 @@ fn issued(token: &str, seconds: u64) -> Answer {
     Answer::status(200).body(json!({"access_token": token, "token_type": "Bearer", "expires_in": seconds}).to_string())
 }
 
-/// A new token that front.py accepts.
-fn short_lived() -> Answer {
-    issued(&format!("valid-canary-{}", fastrand::u64(..)), 3)
+/// A new token with this prefix. Kafka accepts those that start with "valid-".
+fn short_lived(prefix: &str) -> Answer {
+    issued(&format!("{prefix}-canary-{}", fastrand::u64(..)), 3)
 }
 
-/// The last token that a server has printed.
-fn last_token(server: &Daemon) -> String {
-    server.output().lines().rev().find_map(|line| line.strip_prefix("token ")).expect("a token").into()
+/// The tokens with this prefix that a server has printed.
+fn tokens(server: &Daemon, prefix: &str) -> Vec<String> {
+    let output = server.output();
+    let all = output.lines().filter_map(|line| line.strip_prefix("token "));
+    all.filter(|token| token.starts_with(prefix)).map(str::to_owned).collect()
+}
+
+fn last_token(server: &Daemon, prefix: &str) -> String {
+    tokens(server, prefix).pop().expect("a token")
 }
 
 fn verify(arguments: &[&str]) {
@@ -53,35 +62,53 @@ fn verify(arguments: &[&str]) {
 
 #[test]
 fn kafka_gets_a_fresh_token_for_each_new_connection() {
-    let (peer, issuer) = (Peer::start(Kafka), Receiver::start());
-    let (topic, (front, _)) = (peer.destination(), secured(&peer, "good.pem"));
+    let (peer, issuer) = (Peer::shared(Kafka), Receiver::start());
+    let (topic, kafka) = (peer.destination(), peer.kafka());
     issuer.answer(|_| Answer::status(503));
-    let stage = Stage::sending_to(&format!("kafka://127.0.0.1:{}", front.port), &(tls_keys() + &oauth2(&issuer)));
+    let stage = Stage::sending_to(&peer.url_at(kafka.secured_proxy.port()), &(tls_keys() + &oauth2(&issuer)));
     let (relay, id) = (stage.relay(), stage.publish(&topic, "{}"));
 
     stage.wait_for_retry(&id, &["credential \"login\"", "503"]);
-    issuer.answer(|_| short_lived());
+    issuer.answer(|_| short_lived("valid-fresh"));
     assert_eq!(stage.wait_until(&id, "delivered")["attempts"], 1);
-    let (first, fetches) = (last_token(&front), issuer.count());
+    let (first, fetches) = (last_token(&kafka.server, "valid-fresh"), issuer.count());
     assert!(wait_for(PATIENCE, || issuer.count() >= fetches + 3));
-    front.kill();
-    front.start();
+    kafka.secured_proxy.cut();
 
     stage.deliver(&topic);
-    assert_ne!(last_token(&front), first);
+    assert_ne!(last_token(&kafka.server, "valid-fresh"), first);
     assert!(!relay.log().contains("canary"), "{}", relay.log());
 }
 
 #[test]
+fn delivery_continues_while_kafka_ends_sessions_with_their_tokens() {
+    let (peer, issuer) = (Peer::shared(Kafka), Receiver::start());
+    let (topic, kafka) = (peer.destination(), peer.kafka());
+    issuer.answer(|_| short_lived("valid-brief"));
+    let stage = Stage::sending_to(&peer.url_at(kafka.ports.secured), &(tls_keys() + &oauth2(&issuer)));
+    let _relay = stage.relay();
+    let mut ids = BTreeSet::new();
+
+    let has_logged_in_again = wait_for(PATIENCE, || {
+        ids.insert(stage.deliver(&topic));
+        BTreeSet::from_iter(tokens(&kafka.server, "valid-brief")).len() >= 3
+    });
+
+    ids.insert(stage.deliver(&topic));
+    assert!(has_logged_in_again);
+    assert_eq!(BTreeSet::from_iter(peer.ids(&topic)), ids);
+}
+
+#[test]
 fn a_token_that_kafka_rejects_is_replaced() {
-    let (peer, issuer) = (Peer::start(Kafka), Receiver::start());
-    let (topic, (front, _)) = (peer.destination(), secured(&peer, "good.pem"));
+    let (peer, issuer) = (Peer::shared(Kafka), Receiver::start());
+    let (topic, kafka) = (peer.destination(), peer.kafka());
     issuer.answer(|_| issued("revoked-canary", 3600));
-    let stage = Stage::sending_to(&format!("kafka://127.0.0.1:{}", front.port), &(tls_keys() + &oauth2(&issuer)));
+    let stage = Stage::sending_to(&peer.url_at(kafka.ports.secured), &(tls_keys() + &oauth2(&issuer)));
     let (_relay, id) = (stage.relay(), stage.publish(&topic, "{}"));
 
     stage.wait_for_retry(&id, &["the login is refused"]);
-    issuer.answer(|_| short_lived());
+    issuer.answer(|_| short_lived("valid-replaced"));
 
     stage.wait_until(&id, "delivered");
 }
@@ -103,15 +130,15 @@ fn smtp_logs_in_with_xoauth2_and_replaces_a_rejected_token() {
 
 #[test]
 fn an_msk_token_equals_that_of_the_aws_signer() {
-    let peer = Peer::start(Kafka);
-    let (topic, (front, _)) = (peer.destination(), secured(&peer, "good.pem"));
+    let peer = Peer::shared(Kafka);
+    let (topic, kafka) = (peer.destination(), peer.kafka());
     let keys = format!("{}credential = 'role'\nregion = 'eu-west-1'\n{AWS}", tls_keys());
-    let stage = Stage::sending_to(&format!("kafka://127.0.0.1:{}", front.port), &keys);
+    let stage = Stage::sending_to(&peer.url_at(kafka.ports.secured), &keys);
     let _relay = stage.relay_in(&AWS_KEYS);
 
     stage.deliver(&topic);
 
-    verify(&["msk", &last_token(&front)]);
+    verify(&["msk", &last_token(&kafka.server, &STANDARD.encode("https:"))]);
 }
 
 #[test]
@@ -134,7 +161,7 @@ fn an_rds_token_equals_that_of_botocore_and_travels_only_over_tls() {
         let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         assert!(output.status.success() && said.contains(expected) && !said.contains("X-Amz"), "{command}: {said}");
     }
-    verify(&["rds", &last_token(&front), &front.port.to_string(), "postgres"]);
+    verify(&["rds", &last_token(&front, ""), &front.port.to_string(), "postgres"]);
 }
 
 #[test]

@@ -1,4 +1,7 @@
-"""Prepares and reads brokers with clients that outboxd does not use: client.py PROTOCOL PORT create|read DESTINATION."""
+"""Prepares and reads brokers with clients that outboxd does not use: client.py PROTOCOL PORT VERB DESTINATION.
+
+The verb is `create`, `delete` or `read`. Kafka's topics are only read here.
+"""
 
 import asyncio
 import json
@@ -14,16 +17,11 @@ USER = "admin"
 PASSWORD = "admin-password"
 
 
-def kafka(port: int, verb: str, topic: str) -> list[Stored]:
-    from kafka import KafkaAdminClient, KafkaConsumer
+def kafka(port: int, _verb: str, topic: str) -> list[Stored]:
+    from kafka import KafkaConsumer
     from kafka.structs import TopicPartition
 
-    if verb == "create":
-        with closing(KafkaAdminClient(bootstrap_servers=f"127.0.0.1:{port}")) as admin:
-            topics: Any = {topic: {"num_partitions": 3, "replication_factor": 1}}
-            admin.create_topics(topics)
-        return []
-    # The mock answers the greeting of newer versions wrongly.
+    # librdkafka's mock responds wrongly to the greeting of newer versions.
     consumer: Any = KafkaConsumer(
         bootstrap_servers=f"127.0.0.1:{port}", auto_offset_reset="earliest", fetch_max_wait_ms=100, api_version=(2, 1)
     )
@@ -31,7 +29,7 @@ def kafka(port: int, verb: str, topic: str) -> list[Stored]:
         partitions = [TopicPartition(topic, number) for number in consumer.partitions_for_topic(topic)]
         consumer.assign(partitions)
         stored: list[Stored] = []
-        # Each fetch tells the true end. tansu's list of offsets leaves out most of the last batch.
+        # Each fetch tells the true end.
         while any(consumer.position(partition) != consumer.highwater(partition) for partition in partitions):
             stored += [kafka_message(record) for batch in consumer.poll(timeout_ms=200).values() for record in batch]
         return stored
@@ -43,7 +41,8 @@ def kafka_message(record: Record) -> Stored:
     headers = {name: value.decode() for name, value in record.headers}
     key, body = (None if data is None else text(data) for data in (record.key, record.value))
     more = {"partition": record.partition, "timestamp": record.timestamp, "java_hash": murmur2(record.key or b"") & 0x7FFFFFFF}
-    return message(headers.pop("outboxd-id"), key, headers, body, more)
+    # Debezium's records have no ID of ours.
+    return message(headers.pop("outboxd-id", ""), key, headers, body, more)
 
 
 def amqp(port: int, verb: str, queue: str) -> list[Stored]:
@@ -51,6 +50,18 @@ def amqp(port: int, verb: str, queue: str) -> list[Stored]:
 
     with pika.BlockingConnection(pika.URLParameters(f"amqp://{USER}:{PASSWORD}@127.0.0.1:{port}")) as connection:
         channel = connection.channel()
+        # EXCHANGE/KEY is an exchange that leads to the queue of the same name.
+        exchange, _, key = queue.partition("/")
+        if key:
+            if verb == "delete":
+                channel.exchange_delete(exchange)
+            else:
+                channel.exchange_declare(exchange, durable=True)
+                channel.queue_bind(exchange, exchange, key)
+            return []
+        if verb == "delete":
+            channel.queue_delete(queue)
+            return []
         count = channel.queue_declare(queue, durable=True, passive=verb == "read").method.message_count
         channel.queue_bind(queue, "amq.topic", f"{queue}.*")
         stored: list[Stored] = []
@@ -73,6 +84,9 @@ async def jetstream(port: int, verb: str, subject: str) -> list[Stored]:
 
     async with await connect(f"nats://127.0.0.1:{port}", user=USER, password=PASSWORD) as client:
         streams = client.jetstream(timeout=60)
+        if verb == "delete":
+            await streams.delete_stream(subject)
+            return []
         if verb == "create":
             await streams.add_stream(name=subject, subjects=[subject], max_msg_size=100_000, duplicate_window=3600)
         stored: list[Stored] = []
@@ -83,10 +97,13 @@ async def jetstream(port: int, verb: str, subject: str) -> list[Stored]:
         return stored
 
 
-def redis(port: int, _verb: str, stream: str) -> list[Stored]:
+def redis(port: int, verb: str, stream: str) -> list[Stored]:
     from redis import Redis
 
-    entries: Any = Redis("127.0.0.1", port, decode_responses=True, encoding_errors="backslashreplace").xrange(stream)
+    client = Redis("127.0.0.1", port, decode_responses=True, encoding_errors="backslashreplace")
+    if verb == "delete":
+        client.delete(stream)
+    entries: Any = client.xrange(stream)
     stored: list[Stored] = []
     for _, fields in entries:
         stored.append(message(fields.pop("id"), fields.pop("key", None), fields, fields.pop("payload"), {}))

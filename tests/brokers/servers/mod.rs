@@ -1,14 +1,13 @@
 //! Brokers for tests and for the benchmark, on loopback.
 
-pub mod mock;
+pub mod kafka;
 pub mod programs;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::process::Command;
 use std::sync::{Arc, Weak};
 
-use mock::{Mock, PARTITIONS};
+use kafka::{Kafka, PARTITIONS};
 use outboxd::brokers::{BrokerOptions, Outgoing, Protocol, Route};
 use outboxd_test_support::daemon::Daemon;
 use outboxd_test_support::proxy::Proxy;
@@ -24,11 +23,10 @@ pub struct Peer {
     pub protocol: Protocol,
     pub port: u16,
     pub server: Server,
-    python: PathBuf,
 }
 
 pub enum Server {
-    Mock(Mock),
+    Kafka(Arc<Kafka>),
     RabbitMq(Arc<RabbitMq>),
     Other(Daemon),
 }
@@ -53,11 +51,20 @@ pub fn message(destination: &str, id: impl ToString) -> Outgoing {
     Outgoing { destination: destination.into(), id: id.to_string(), ..Outgoing::default() }
 }
 
+/// Runs `client.py`.
+pub fn client(protocol: Protocol, port: u16, verb: &str, destination: &str) -> Vec<Stored> {
+    let mut client = Command::new(tool("broker-readers").join("bin/python"));
+    client.arg(repository().join("tests/brokers/servers/client.py")).arg(format!("{protocol:?}").to_lowercase());
+    let output = client.args([&port.to_string(), verb, destination]).output().expect("it runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    serde_json::from_slice(&output.stdout).expect("messages")
+}
+
 impl Peer {
     /// Starts a broker for one test alone.
     pub fn start(protocol: Protocol) -> Peer {
         let server = match protocol {
-            Protocol::Kafka => Server::Mock(Mock::start(1)),
+            Protocol::Kafka => Server::Kafka(Kafka::cluster(1).remove(0)),
             Protocol::Amqp => Server::RabbitMq(Arc::new(programs::rabbitmq("1MB"))),
             Protocol::Nats => Server::Other(programs::nats(&programs::nats_users())),
             Protocol::Redis => Server::Other(programs::redis("")),
@@ -66,9 +73,12 @@ impl Peer {
         Peer::of(protocol, server)
     }
 
-    /// A broker that the test does not kill. RabbitMQ takes seconds to start, so tests that overlap share one.
+    /// A broker that the test does not kill. Kafka and RabbitMQ take seconds to start, so tests share them.
     pub fn shared(protocol: Protocol) -> Peer {
         static RUNNING: Mutex<Weak<RabbitMq>> = Mutex::new(Weak::new());
+        if protocol == Protocol::Kafka {
+            return Peer::of(protocol, Server::Kafka(Kafka::shared()));
+        }
         if protocol != Protocol::Amqp {
             return Peer::start(protocol);
         }
@@ -80,11 +90,11 @@ impl Peer {
 
     pub fn of(protocol: Protocol, server: Server) -> Peer {
         let port = match &server {
-            Server::Mock(mock) => mock.port(),
+            Server::Kafka(kafka) => kafka.server.port,
             Server::RabbitMq(rabbitmq) => rabbitmq.server.port,
             Server::Other(daemon) => daemon.port,
         };
-        Peer { protocol, port, server, python: tool("broker-readers").join("bin/python") }
+        Peer { protocol, port, server }
     }
 
     pub fn scheme(&self) -> String {
@@ -102,17 +112,16 @@ impl Peer {
     }
 
     /// Puts a proxy before the broker.
-    pub fn proxy(&self) -> Proxy {
-        let proxy = Proxy::before_port(self.port);
-        if let Server::Mock(mock) = &self.server {
-            mock.advertise(1, "127.0.0.1", proxy.port());
+    pub fn proxy(&self) -> Arc<Proxy> {
+        match &self.server {
+            Server::Kafka(kafka) => kafka.proxy(),
+            _ => Arc::new(Proxy::before_port(self.port)),
         }
-        proxy
     }
 
-    pub fn mock(&self) -> &Mock {
-        let Server::Mock(mock) = &self.server else { panic!("it is no mock") };
-        mock
+    pub fn kafka(&self) -> &Kafka {
+        let Server::Kafka(kafka) = &self.server else { panic!("it is not Kafka") };
+        kafka
     }
 
     /// Creates a topic, queue or stream with a new name.
@@ -124,33 +133,31 @@ impl Peer {
 
     pub fn create(&self, destination: &str) {
         match &self.server {
-            Server::Mock(mock) => mock.create_topic(destination, PARTITIONS, 1),
+            Server::Kafka(kafka) => kafka.create(destination, &[&[1][..]; PARTITIONS as usize], &[]),
             _ if self.protocol == Protocol::Redis => {}
-            _ => drop(self.client("create", destination)),
+            _ => drop(client(self.protocol, self.port, "create", destination)),
+        }
+    }
+
+    /// Deletes a topic, queue or stream with its messages.
+    pub fn delete(&self, destination: &str) {
+        match &self.server {
+            Server::Kafka(kafka) => kafka.delete(destination),
+            _ => drop(client(self.protocol, self.port, "delete", destination)),
         }
     }
 
     pub fn read(&self, destination: &str) -> Vec<Stored> {
-        self.client("read", destination)
+        client(self.protocol, self.port, "read", destination)
     }
 
     pub fn ids(&self, destination: &str) -> Vec<String> {
         self.read(destination).into_iter().map(|stored| stored.id).collect()
     }
 
-    fn client(&self, verb: &str, destination: &str) -> Vec<Stored> {
-        let mut client = Command::new(&self.python);
-        client.arg(repository().join("tests/brokers/servers/client.py"));
-        let output =
-            client.args([&self.scheme(), &self.port.to_string(), verb, destination]).output().expect("it runs");
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        serde_json::from_slice(&output.stdout).expect("messages")
-    }
-
-    /// Kills the server. The mock only closes its connections and its port.
     pub fn kill(&self) {
         match &self.server {
-            Server::Mock(mock) => mock.broker_down(1),
+            Server::Kafka(kafka) => kafka.server.kill(),
             Server::RabbitMq(rabbitmq) => rabbitmq.server.kill(),
             Server::Other(daemon) => daemon.kill(),
         }
@@ -158,7 +165,7 @@ impl Peer {
 
     pub fn revive(&self) {
         match &self.server {
-            Server::Mock(mock) => mock.broker_up(1),
+            Server::Kafka(kafka) => kafka.start(),
             Server::RabbitMq(rabbitmq) => rabbitmq.server.start(),
             Server::Other(daemon) => daemon.start(),
         }

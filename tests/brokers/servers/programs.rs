@@ -13,6 +13,8 @@ pub const PASSWORD: &str = "s3cret-canary";
 
 pub struct RabbitMq {
     pub server: Daemon,
+    /// Requires mutual TLS.
+    pub tls_port: u16,
     /// Erlang's name server. RabbitMQ would start one that never ends.
     _names: Daemon,
 }
@@ -34,10 +36,14 @@ pub fn rabbitmq(disk_free_min: &str) -> RabbitMq {
     });
     let settings = "listeners.tcp.1 = 127.0.0.1:{port}\nload_definitions = {folder}/definitions.json\n\
         max_message_size = 100000\nchannel_max = 600\ndisk_free_limit.absolute = ";
+    let tls_port = reserve_port();
+    let tls = "ssl_options.cacertfile = {folder}/ca.pem\nssl_options.certfile = {folder}/good.pem\n\
+        ssl_options.keyfile = {folder}/loopback.key\nssl_options.verify = verify_peer\n\
+        ssl_options.fail_if_no_peer_cert = true\nlisteners.ssl.1 = 127.0.0.1:";
     let erlang = "+sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {127,0,0,1}";
     let server = Daemon::new(program, "")
         .file("definitions.json", &definitions.to_string())
-        .file("rabbitmq.conf", &format!("{settings}{disk_free_min}\n"))
+        .file("rabbitmq.conf", &format!("{settings}{disk_free_min}\n{tls}{tls_port}\n"))
         .file("plugins", "[].")
         // The script then becomes the server, and a kill reaches it.
         .variable("RUNNING_UNDER_SYSTEMD", true)
@@ -50,12 +56,12 @@ pub fn rabbitmq(disk_free_min: &str) -> RabbitMq {
         .variable("RABBITMQ_MNESIA_BASE", "{folder}/data")
         .variable("RABBITMQ_LOG_BASE", "{folder}")
         .variable("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", erlang);
-    RabbitMq { server: server.started(), _names: names }
+    RabbitMq { server: server.started(), tls_port, _names: names }
 }
 
 pub fn nats(settings: &str) -> Daemon {
-    let server = Daemon::new(tool("nats").join("nats-server"), "-a 127.0.0.1 -p {port} -js -sd {folder} -c nats.conf");
-    server.file("nats.conf", settings).started()
+    let server = Daemon::new(tool("nats").join("nats-server"), "-a 127.0.0.1 -p {port} -c nats.conf");
+    server.file("nats.conf", &format!("jetstream {{ store_dir: \"{{folder}}\" }}\npid_file: pid\n{settings}")).started()
 }
 
 pub fn nats_users() -> String {
@@ -83,15 +89,8 @@ pub fn redis_cli(port: u16, command: &str) -> String {
     String::from_utf8_lossy(&cli.output().expect("redis-cli runs").stdout).trim().into()
 }
 
-/// Prepares tansu, which keeps its messages in memory. `ADVERTISED_LISTENER_URL` is still to be set.
-#[allow(dead_code, reason = "tansu.rs is a program of its own")]
-pub fn tansu() -> Daemon {
-    let arguments = "broker --listener-url tcp://127.0.0.1:{port} --storage-engine memory://tansu/";
-    Daemon::new(tool("tansu").join("bin/tansu"), arguments).copied()
-}
-
-/// Starts a port with mutual TLS before `port`. With a `login` it asks for Kafka's SASL too.
-pub fn front(port: u16, certificate: &str, login: &str) -> Daemon {
-    let front = Daemon::new("/usr/bin/python3", &format!("front.py {{port}} {port} {certificate} {login}"));
+/// Starts a port with mutual TLS before `port`.
+pub fn front(port: u16, certificate: &str) -> Daemon {
+    let front = Daemon::new("/usr/bin/python3", &format!("front.py {{port}} {port} {certificate}"));
     front.file("front.py", include_str!("front.py")).started()
 }

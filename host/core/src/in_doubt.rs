@@ -51,47 +51,66 @@ impl Arrival {
 #[derive(Debug, Default)]
 pub struct Writes {
     all: Vec<Write>,
-    /// The write that got the call's last response, unless a read got it.
+    /// The call's latest request, if it is a write that got a response.
     last: Option<usize>,
+    is_closed: bool,
 }
 
 #[derive(Debug)]
 struct Write {
     what: String,
+    /// The hash of a request's URL and body.
+    content: Option<u64>,
     arrival: Arrival,
     /// A later checkpoint lets the handler skip it.
     is_saved: bool,
 }
 
 impl Writes {
-    /// Returns the write's number. After an unknown result it refuses, because SDKs retry by themselves.
-    pub fn begin(&mut self, what: String) -> Result<usize, String> {
+    /// Returns the write's number, or refuses what may be an SDK's own retry. Some SDKs time out without aborting their request, so
+    /// its retry can only be recognized by its content.
+    pub fn begin(&mut self, what: String, content: Option<u64>) -> Result<usize, String> {
+        if self.is_closed {
+            return Err("the call has ended".into());
+        }
         if let Some(earlier) = self.all.iter().find(|write| matches!(write.arrival, Arrival::Unknown(_))) {
             return Err(format!("{} may have arrived, so retry.at_most_once allows no further write", earlier.what));
         }
-        self.all.push(Write { what, arrival: Arrival::InFlight, is_saved: false });
+        let is_repeated = |write: &Write| write.content == content && write.arrival != Arrival::No && !write.is_saved;
+        if content.is_some() && self.all.iter().any(is_repeated) {
+            return Err(format!("{what} was already sent with the same body, so retry.at_most_once doesn't repeat it"));
+        }
+        self.all.push(Write { what, content, arrival: Arrival::InFlight, is_saved: false });
         Ok(self.all.len() - 1)
     }
 
-    /// `number` is `None` for a read.
-    pub fn end(&mut self, number: Option<usize>, arrival: Arrival) {
+    pub fn end(&mut self, number: usize, arrival: Arrival) {
+        self.all[number].arrival = arrival;
+    }
+
+    /// Names the write that [`Writes::report_throttled`] is about. Without a response, no handler can know that it was throttled.
+    pub fn set_last_response(&mut self, number: Option<usize>) {
         self.last = number;
-        if let Some(number) = number {
-            self.all[number].arrival = arrival;
-        }
     }
 
     /// Notes that the last response was a refusal, which only the handler could tell.
     pub fn report_throttled(&mut self) {
-        self.end(self.last, Arrival::No);
+        if let Some(number) = self.last {
+            self.end(number, Arrival::No);
+        }
     }
 
     pub fn save_checkpoint(&mut self) {
         self.all.iter_mut().for_each(|write| write.is_saved |= write.arrival != Arrival::InFlight);
     }
 
-    /// Returns why the call must not be repeated, if it must not.
-    pub fn doubt(&self) -> Option<String> {
+    /// Returns why the call must not be repeated, if it must not. A request that is still connecting can't be sent afterwards.
+    pub fn close(&mut self) -> Option<String> {
+        self.is_closed = true;
+        self.doubt()
+    }
+
+    fn doubt(&self) -> Option<String> {
         self.all.iter().rev().filter(|write| !write.is_saved).find_map(|Write { what, arrival, .. }| match arrival {
             Arrival::No => None,
             Arrival::Accepted => Some(format!("{what} was accepted")),
@@ -108,8 +127,9 @@ mod tests {
     fn after(statuses: &[u16]) -> Writes {
         let mut writes = Writes::default();
         for status in statuses {
-            let number = writes.begin(format!("POST /{status}")).unwrap();
-            writes.end(Some(number), Arrival::of_status(*status, *status == 529));
+            let number = writes.begin(format!("POST /{status}"), Some((*status).into())).unwrap();
+            writes.end(number, Arrival::of_status(*status, *status == 529));
+            writes.set_last_response(Some(number));
         }
         writes
     }
@@ -122,7 +142,7 @@ mod tests {
         for status in [302, 307, 500, 503] {
             let expected = format!("POST /{status} may have arrived: it got status {status}");
             assert_eq!(after(&[status]).doubt(), Some(expected));
-            assert!(after(&[status]).begin("POST /again".into()).is_err());
+            assert!(after(&[status]).begin("POST /again".into(), None).is_err());
         }
     }
 
@@ -132,9 +152,9 @@ mod tests {
         writes.save_checkpoint();
         assert_eq!(writes.doubt(), None);
 
-        let slow = writes.begin("POST /slow".into()).unwrap();
+        let slow = writes.begin("POST /slow".into(), None).unwrap();
         writes.save_checkpoint();
-        writes.end(Some(slow), Arrival::Accepted);
+        writes.end(slow, Arrival::Accepted);
 
         assert_eq!(writes.doubt().unwrap(), "POST /slow was accepted");
     }
@@ -143,12 +163,31 @@ mod tests {
     fn a_handler_can_only_report_the_last_response_as_throttling() {
         let mut throttled = after(&[200]);
         let mut read_later = after(&[200]);
-        read_later.end(None, Arrival::Accepted);
+        read_later.set_last_response(None);
 
         throttled.report_throttled();
         read_later.report_throttled();
 
         assert_eq!([throttled.doubt().is_some(), read_later.doubt().is_some()], [false, true]);
+    }
+
+    #[test]
+    fn the_same_content_is_only_sent_again_after_a_refusal_or_a_checkpoint() {
+        let mut writes = after(&[429, 429, 200]);
+        assert!(writes.begin("POST /200".into(), Some(200)).is_err());
+
+        writes.save_checkpoint();
+
+        assert!(writes.begin("POST /200".into(), Some(200)).is_ok());
+        assert!(writes.begin("POST /200".into(), Some(200)).is_err());
+    }
+
+    #[test]
+    fn nothing_is_written_after_the_call() {
+        let mut writes = Writes::default();
+
+        assert_eq!(writes.close(), None);
+        assert!(writes.begin("POST /late".into(), None).is_err());
     }
 
     #[test]

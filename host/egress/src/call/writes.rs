@@ -1,5 +1,6 @@
 //! Follows the writes of a plugin with `retry.at_most_once`, to tell whether any may have arrived.
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::SystemTime;
 
 use http::{Request, Response};
@@ -12,8 +13,13 @@ use super::budget::CallEgress;
 use super::error::EgressError;
 use super::target_health::Signal;
 use crate::guard::destination::Destination;
+use crate::http::body::{RequestBody, full, whole};
 
 const LINE_BYTES_MAX: usize = 300;
+
+/// The hash of a write's method, URL and body.
+#[derive(Clone, Copy)]
+struct Content(u64);
 
 /// A request or an email in flight. Its result is unknown if this is dropped first.
 pub(crate) struct Sending<'a> {
@@ -24,10 +30,10 @@ pub(crate) struct Sending<'a> {
 }
 
 impl CallEgress {
-    /// Returns why the call must not be repeated, if it must not.
+    /// Returns why the call must not be repeated, if it must not, and refuses any later write.
     #[doc(hidden)]
-    pub fn doubt(&self) -> Option<String> {
-        Some(self.redactor.redact(&self.writes.as_ref()?.lock().doubt()?))
+    pub fn close_writes(&self) -> Option<String> {
+        Some(self.redactor.redact(&self.writes.as_ref()?.lock().close()?))
     }
 
     #[doc(hidden)]
@@ -35,19 +41,39 @@ impl CallEgress {
         self.writes.iter().for_each(|writes| writes.lock().save_checkpoint());
     }
 
+    pub(crate) fn set_last_response(&self, write: Option<usize>) {
+        self.writes.iter().for_each(|writes| writes.lock().set_last_response(write));
+    }
+
+    /// Reads a write's whole body, so that a repeat of it can be recognized.
+    pub(crate) async fn identified(request: Request<RequestBody>) -> Result<Request<RequestBody>, EgressError> {
+        let (mut head, body) = request.into_parts();
+        let body = whole(body).await?;
+        let mut hasher = DefaultHasher::new();
+        (&head.method, &head.uri, &body).hash(&mut hasher);
+        head.extensions.insert(Content(hasher.finish()));
+        Ok(Request::from_parts(head, full(body)))
+    }
+
     pub(crate) fn begin_request<B>(&self, request: &Request<B>, to: &Destination) -> Result<Sending<'_>, EgressError> {
         let line = || request_line(request.method().as_str(), &format!("{to}{}", request.uri().path()));
-        self.begin_sending((!request.method().is_safe()).then_some(line)).map_err(EgressError::Denied)
+        let content = request.extensions().get::<Content>().map(|content| content.0);
+        self.begin_sending((!request.method().is_safe()).then_some(line), content).map_err(EgressError::Denied)
     }
 
     pub(crate) fn begin_email(&self, recipients: impl FnOnce() -> String) -> Result<Sending<'_>, SendError> {
-        self.begin_sending(Some(|| format!("the email to {}", recipients()))).map_err(SendError::Denied)
+        self.begin_sending(Some(|| format!("the email to {}", recipients())), None).map_err(SendError::Denied)
     }
 
-    fn begin_sending(&self, write: Option<impl FnOnce() -> String>) -> Result<Sending<'_>, String> {
+    fn begin_sending(
+        &self,
+        write: Option<impl FnOnce() -> String>,
+        content: Option<u64>,
+    ) -> Result<Sending<'_>, String> {
+        self.set_last_response(None);
         // A secret that was cut in half would no longer be recognized.
         let shown = |what: String| one_line(&self.redactor.redact(&what), LINE_BYTES_MAX);
-        let write = self.writes.as_ref().zip(write).map(|(writes, what)| writes.lock().begin(shown(what())));
+        let write = self.writes.as_ref().zip(write).map(|(writes, what)| writes.lock().begin(shown(what()), content));
         Ok(Sending { egress: self, write: write.transpose()?, arrival: None })
     }
 }
@@ -56,20 +82,23 @@ impl Sending<'_> {
     pub(crate) fn end(mut self, arrival: impl FnOnce() -> Arrival) {
         self.arrival = self.write.map(|_| arrival());
     }
+
+    pub(crate) fn end_with_response<B>(self, response: &Response<B>) {
+        self.egress.set_last_response(self.write);
+        self.end(|| {
+            let (_, reply) = Signal::of(response.status(), response.headers(), SystemTime::now());
+            Arrival::of_status(response.status().as_u16(), reply == Reply::Throttled)
+        });
+    }
 }
 
 impl Drop for Sending<'_> {
     fn drop(&mut self) {
-        if let Some(writes) = &self.egress.writes {
+        if let Some((writes, number)) = self.egress.writes.as_ref().zip(self.write) {
             let abandoned = || Arrival::Unknown("was abandoned before its response".into());
-            writes.lock().end(self.write, self.arrival.take().unwrap_or_else(abandoned));
+            writes.lock().end(number, self.arrival.take().unwrap_or_else(abandoned));
         }
     }
-}
-
-pub(crate) fn arrival_of_response<B>(response: &Response<B>) -> Arrival {
-    let (_, reply) = Signal::of(response.status(), response.headers(), SystemTime::now());
-    Arrival::of_status(response.status().as_u16(), reply == Reply::Throttled)
 }
 
 pub(crate) fn arrival_without_response(error: &EgressError) -> Arrival {

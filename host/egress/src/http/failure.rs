@@ -69,6 +69,21 @@ pub(super) fn of_write(error: &io::Error) -> EgressError {
     EgressError::Closed(format!("{} before it responded", describe_io(error)))
 }
 
+/// Returns whether the target has rejected the client's certificate. With TLS 1.3, the client only learns that after its request.
+pub(super) fn is_rejected_certificate(error: &EgressError) -> bool {
+    use AlertDescription::*;
+    let alerts = [
+        CertificateRequired,
+        BadCertificate,
+        UnsupportedCertificate,
+        CertificateRevoked,
+        CertificateExpired,
+        CertificateUnknown,
+        UnknownCA,
+    ];
+    matches!(error, EgressError::Tls(why) if alerts.into_iter().any(|alert| describe_alert(alert) == *why))
+}
+
 /// Whether this is how a server reacts when its request for a second handshake is declined.
 fn follows_renegotiation(error: &rustls::Error) -> bool {
     matches!(

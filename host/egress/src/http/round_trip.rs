@@ -29,7 +29,7 @@ use crate::call::budget::CallEgress;
 use crate::call::error::EgressError;
 use crate::call::gateway::Transport;
 use crate::call::target_health::is_target_failure;
-use crate::call::writes::{arrival_of_response, arrival_without_response};
+use crate::call::writes::{Sending, arrival_without_response};
 use crate::guard::destination::Destination;
 
 /// The result of sending a request on one connection.
@@ -43,11 +43,12 @@ enum Sent {
 }
 
 impl Sent {
-    fn arrival(&self) -> Arrival {
+    fn end(&self, sending: Sending<'_>) {
         match self {
-            Sent::Response(response) | Sent::StatusOnly(response, _) => arrival_of_response(response),
-            Sent::Unwritten(..) => Arrival::No,
-            Sent::Failed(error) => arrival_without_response(error),
+            Sent::Response(response) | Sent::StatusOnly(response, _) => sending.end_with_response(response),
+            Sent::Unwritten(..) => sending.end(|| Arrival::No),
+            Sent::Failed(error) if failure::is_rejected_certificate(error) => sending.end(|| Arrival::No),
+            Sent::Failed(error) => sending.end(|| arrival_without_response(error)),
         }
     }
 }
@@ -63,17 +64,22 @@ impl CallEgress {
         if self.may_have_placeholders() && !may_be_customers_text {
             request = Box::pin(self.check_body(request)).await?;
         }
+        if self.gateway.at_most_once && !request.method().is_safe() {
+            request = Box::pin(Self::identified(request)).await?;
+        }
         let pool = match &self.gateway.transport {
             Transport::Network(pool) => pool,
             Transport::Script(script) => {
                 let credential = request.extensions().get::<Chosen>().map(|chosen| chosen.grant.name.clone());
                 let sending = self.begin_request(&request, destination)?;
                 let sent = Box::pin(script.answer(request, credential, self.gateway.endpoint_signature.as_ref())).await;
-                sending.end(|| match &sent {
-                    Ok(response) => arrival_of_response(response),
-                    Err(EgressError::Dns(_) | EgressError::Connect(_) | EgressError::Tls(_)) => Arrival::No,
-                    Err(error) => arrival_without_response(error),
-                });
+                match &sent {
+                    Ok(response) => sending.end_with_response(response),
+                    Err(EgressError::Dns(_) | EgressError::Connect(_) | EgressError::Tls(_)) => {
+                        sending.end(|| Arrival::No)
+                    }
+                    Err(error) => sending.end(|| arrival_without_response(error)),
+                }
                 return sent;
             }
         };
@@ -128,7 +134,7 @@ impl CallEgress {
             self.effects.fetch_add(u32::from(!request.method().is_safe()), Ordering::Relaxed);
             let reconnect = (was_kept && is_resendable).then_some(&reconnect);
             let sent = send_on(&mut connection, request, reconnect, waits).await;
-            sending.end(|| sent.arrival());
+            sent.end(sending);
             let (mut response, is_reusable) = match sent {
                 Sent::Response(response) => (response, true),
                 Sent::StatusOnly(response, error) => {

@@ -61,6 +61,7 @@ impl CallEgress {
     /// filled in last.
     pub fn admit(&self, method: Method, url: Url, headers: HeaderMap) -> Result<Ticket, EgressError> {
         self.watch_headers(&headers);
+        self.set_last_response(None);
         let is_for_endpoint = self.is_for_endpoint(&url);
         let endpoint =
             self.recipient.as_ref().filter(|_| is_for_endpoint).inspect(|endpoint| self.watch_endpoint(endpoint));

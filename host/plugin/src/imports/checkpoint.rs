@@ -31,7 +31,9 @@ impl CallCheckpoint {
     }
 
     /// Saves a checkpoint. That is an error if the call `has_published` a follow-up, which a resumed call would skip.
-    pub(crate) async fn save(&mut self, bytes: Vec<u8>, has_published: bool) -> Result<(), Halt> {
+    ///
+    /// Returns whether the checkpoint has changed.
+    pub(crate) async fn save(&mut self, bytes: Vec<u8>, has_published: bool) -> Result<bool, Halt> {
         let describe = |why: &str| format!("cannot save a checkpoint: {why}");
         let over_limit = |why: String| Err(Halt::OverLimit(describe(&why)));
         if bytes.len() > CHECKPOINT_BYTES_MAX {
@@ -46,12 +48,12 @@ impl CallCheckpoint {
         if self.saves > SAVES_MAX {
             return over_limit(format!("a call saves at most {SAVES_MAX} times; return a retry to continue"));
         }
-        let Some(next) = Checkpoint::after(self.last.as_ref(), bytes) else { return Ok(()) };
+        let Some(next) = Checkpoint::after(self.last.as_ref(), bytes) else { return Ok(false) };
         if let Some(outbox) = &self.outbox {
             outbox.write(next.clone()).await?;
         }
         self.last = Some(next);
-        Ok(())
+        Ok(true)
     }
 
     /// Reads the checkpoint at most once, and only on request, so that other messages cost no query.

@@ -73,8 +73,10 @@ impl Host for CallState {
         self.call.reject_in_batch("save a checkpoint")?;
         self.call.egress.check_stored(&checkpoint).map_err(Halt::Denied)?;
         let has_published = !self.call.follow_ups.drafts.is_empty();
-        self.call.context.checkpoint.save(checkpoint, has_published).await?;
-        self.call.egress.note_saved_checkpoint();
+        // An unchanged checkpoint can't tell a later attempt to skip the writes before it.
+        if self.call.context.checkpoint.save(checkpoint, has_published).await? {
+            self.call.egress.note_saved_checkpoint();
+        }
         self.call.note_step();
         Ok(())
     }

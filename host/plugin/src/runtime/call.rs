@@ -301,7 +301,7 @@ pub(super) fn report(
         contacts: call.egress.take_contacts(),
         paced: call.egress.finish_pacing(),
         had_effects: seen.had_effects,
-        doubt: call.egress.doubt(),
+        doubt: call.egress.close_writes(),
         retry_after: call.egress.retry_after(),
         keys,
         cpu: bounds.cpu.spent(),

@@ -1,5 +1,8 @@
 //! `outboxd replay` and `outboxd endpoints`, as a receiver sees them.
 
+mod event_types;
+mod in_doubt;
+
 use outboxd_test_support::receiver::{Answer, Receiver};
 use serde_json::Value;
 
@@ -31,6 +34,12 @@ fn run(stage: &Stage, command: &str) -> String {
 
 fn json(stage: &Stage, command: &str) -> Value {
     serde_json::from_str(&stage.outboxd(&Vec::from_iter(command.split(' ').chain(["--json"]))).ok()).unwrap()
+}
+
+/// Posts to a relay's API, and returns the body of the response.
+fn api(admin: &str, path: &str, request: Value) -> Value {
+    let response = outboxd_test_support::http::post(admin, path, &request);
+    serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
 }
 
 /// The bodies that arrived at a path.

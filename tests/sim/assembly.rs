@@ -74,6 +74,10 @@ impl<R: Routes> Plugins for Routed<R> {
         Vec::new()
     }
 
+    fn event_types(&self, _: &str) -> Option<outboxd_core::EventTypes> {
+        None
+    }
+
     fn is_loading(&self) -> bool {
         false
     }

@@ -126,6 +126,9 @@ pub struct ActionResult {
     pub skipped: u64,
     #[serde(flatten)]
     pub caveats: Caveats,
+    /// Messages that match, but are skipped because they are in doubt. The filter `in_doubt` sends them. Omitted if zero.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub in_doubt_skipped: u64,
     /// The plugins and tenants whose messages only `include_recipients` would discard. Omitted if there are none.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub left_out: BTreeSet<String>,
@@ -136,6 +139,7 @@ pub struct Prepared {
     pub plan: Plan,
     pub selected: Selected,
     pub left_out: LeftOut,
+    pub in_doubt_skipped: u64,
     /// The number of messages that the operator was shown.
     counted: usize,
 }
@@ -158,7 +162,14 @@ impl ActionRequest {
             true => LeftOut::default(),
             false => plan.left_out(&*admin.store, &selected).await?,
         };
-        Ok(Prepared { counted: shown.as_ref().unwrap_or(&selected).ids.len(), plan, selected, left_out })
+        let in_doubt_skipped = plan.in_doubt_skipped(&*admin.store).await?;
+        Ok(Prepared {
+            counted: shown.as_ref().unwrap_or(&selected).ids.len(),
+            plan,
+            selected,
+            left_out,
+            in_doubt_skipped,
+        })
     }
 
     async fn plan(&self, admin: &Admin, action: Action, at_ms: i64) -> Result<Plan, Problem> {
@@ -199,7 +210,9 @@ impl ActionRequest {
             check_name(name, &Terms::ALL_NAMES)?;
             match value {
                 FilterValue::One(value) => pairs.push((name, value.clone())),
-                FilterValue::Flag(flag) if name == "failed" => pairs.push((name, flag.to_string())),
+                FilterValue::Flag(flag) if name == "failed" || name == "in_doubt" => {
+                    pairs.push((name, flag.to_string()))
+                }
                 FilterValue::Flag(_) => return Err(Problem::BadRequest(format!("where.{name} must be a string"))),
                 FilterValue::Several(values) if values.is_empty() => return empty(&format!("where.{name}")),
                 FilterValue::Several(values) => pairs.extend(values.iter().map(|value| (name.as_str(), value.clone()))),
@@ -213,7 +226,13 @@ impl Prepared {
     pub async fn carry_out(&self, admin: &Admin, person: &Person) -> Result<ActionResult, Problem> {
         let done = self.plan.carry_out(&*admin.store, &self.selected, person, &|_| {}).await?;
         let skipped = (self.counted as u64).saturating_sub(done.changed);
-        Ok(ActionResult { done, skipped, caveats: self.selected.caveats, left_out: self.left_out.names.clone() })
+        Ok(ActionResult {
+            done,
+            skipped,
+            caveats: self.selected.caveats,
+            in_doubt_skipped: self.in_doubt_skipped,
+            left_out: self.left_out.names.clone(),
+        })
     }
 }
 

@@ -36,8 +36,9 @@ pub use fleet_router::fleet_router;
 use guard::{Guard, guarded};
 use metrics_exporter_prometheus::PrometheusHandle;
 use operations::attempts::FullStory;
+use operations::event_types::PluginTypes;
 use operations::story::Story;
-use outboxd_base::handler::Handlers;
+use outboxd_base::handler::{Handlers, adapt};
 use outboxd_brokers::Brokers;
 use outboxd_core::MessageId;
 pub use outboxd_operations as operations;
@@ -90,6 +91,11 @@ impl Admin {
         }
     }
 
+    fn types(&self) -> PluginTypes {
+        let plugins = adapt(self.handlers.clone());
+        PluginTypes::new(self.handlers.routing(), |name| plugins.event_types(name))
+    }
+
     /// Loads a message's story, with the name of the plugin that handles its topic on this relay.
     async fn story(&self, id: MessageId) -> Result<Option<FullStory>, StoreError> {
         // The host itself makes the copies for subscribers, under a name that is no plugin's.
@@ -101,7 +107,7 @@ impl Admin {
         else {
             return Ok(None);
         };
-        FullStory::load(&*self.store, id, story).await.map(Some)
+        FullStory::load(&*self.store, id, story, &self.types()).await.map(Some)
     }
 }
 

@@ -81,7 +81,8 @@ impl ReplayRequest {
         let includes_recipients = self.include_recipients;
         let mut request = self.request()?;
         request.ids = row_ids(&*admin.store, &request.ids).await?;
-        let mut replay = Replay::new(&*admin.store, request, admin.handlers.routing(), at_ms).await?;
+        let mut replay =
+            Replay::new(&*admin.store, request, admin.handlers.routing(), at_ms).await?.with_types(admin.types());
         if includes_recipients {
             replay = replay.with_recipients(&*admin.store).await?;
         }

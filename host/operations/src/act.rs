@@ -7,16 +7,16 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use outboxd_base::times::now_ms;
-use outboxd_core::{MessageId, Reason, Routing, State};
+use outboxd_core::{MessageId, Reason, Routing, State, in_doubt};
 use outboxd_store::{Copies, Extent, MessageStatus, OutboxAdmin, Selection, StoreError};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::actor::Person;
-use super::bulk::{self, Broken, Change, Done};
-use super::filter::{Filter, Query, Terms};
-use super::find::{COUNT_MAX, Scan};
-use super::format::counted;
+use super::bulk::{self, BATCH, Broken, Change, Done};
+use super::filter::{Filter, IdPart, Query, Terms};
+use super::find::{self, COUNT_MAX, Scan};
+use super::format::{counted, is_in_doubt};
 use super::recipients::{self, LeftOut};
 use super::selected::Selected;
 
@@ -83,6 +83,8 @@ pub struct Plan {
     /// Redrives dead letters whose expiry has passed. Naming their IDs or the reason `expired` implies it.
     pub include_expired: bool,
     target: Target,
+    /// The IDs that the operator has named, sorted. Unlike the copies of a named event, these are redriven even if in doubt.
+    own_ids: Vec<MessageId>,
     /// The target as the audit log shows it.
     what: String,
     at_ms: i64,
@@ -99,7 +101,8 @@ impl Plan {
         ids.sort();
         ids.dedup();
         let what = ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        Plan { action, spacing: Duration::ZERO, include_expired: true, target: Target::Ids(ids), what, at_ms: now_ms() }
+        let target = Target::Ids(ids.clone());
+        Plan { action, spacing: Duration::ZERO, include_expired: true, target, own_ids: ids, what, at_ms: now_ms() }
     }
 
     /// Targets the messages that match. Relative times count back from `at_ms`. The error names an invalid term.
@@ -113,10 +116,12 @@ impl Plan {
         let filter = terms.filter_at(at_ms, plugins)?;
         let refusal = action.refusal(&filter.query.search.states);
         let states = match action {
-            Action::Discard if terms.values("state").is_empty() => &[State::Pending, State::Held][..],
+            Action::Discard if terms.values("state").is_empty() && !filter.in_doubt => {
+                &[State::Pending, State::Held][..]
+            }
             _ => action.states(),
         };
-        let Filter { mut query, mut recipients } = filter.within(states).ok_or(refusal)?;
+        let Filter { mut query, mut recipients, in_doubt } = filter.within(states).ok_or(refusal)?;
         // Released commands must not start to discard more.
         if action == Action::Discard && !terms.names_recipient() {
             recipients.copies = Copies::None;
@@ -134,8 +139,9 @@ impl Plan {
                 search.reasons = Reason::ALL.into();
             }
         }
-        let target = Target::Matching(Box::new(Filter { query, recipients }));
-        Ok(Plan { action, spacing: Duration::ZERO, include_expired, target, what: terms.to_string(), at_ms })
+        let own_ids = Vec::from_iter(query.id.as_ref().and_then(IdPart::whole));
+        let target = Target::Matching(Box::new(Filter { query, recipients, in_doubt }));
+        Ok(Plan { action, spacing: Duration::ZERO, include_expired, target, own_ids, what: terms.to_string(), at_ms })
     }
 
     /// Returns a plan in which an event stands for its recipients.
@@ -164,6 +170,49 @@ impl Plan {
         let mut ids = self.with_recipients(store).await?.select(store, selected.ids.len() + COUNT_MAX).await?.ids;
         ids.retain(|id| selected.ids.binary_search(id).is_err());
         LeftOut::of(store, &ids).await
+    }
+
+    /// Counts the messages that match, but are not redriven because they are in doubt.
+    #[doc(hidden)]
+    pub async fn in_doubt_skipped(&self, store: &dyn OutboxAdmin) -> Result<u64, StoreError> {
+        let ids = match &self.target {
+            _ if !self.skips_in_doubt() => return Ok(0),
+            Target::Ids(ids) => ids.clone(),
+            Target::Matching(filter) => {
+                find::all_of(store, &Filter { in_doubt: true, ..Filter::clone(filter) }, None, usize::MAX).await?
+            }
+        };
+        Ok(self.in_doubt_among(store, ids).await?.len() as u64)
+    }
+
+    fn skips_in_doubt(&self) -> bool {
+        self.action == Action::Redrive && !matches!(&self.target, Target::Matching(filter) if filter.in_doubt)
+    }
+
+    /// Returns those of the messages that are in doubt, unless the operator has named them.
+    async fn in_doubt_among(
+        &self,
+        store: &dyn OutboxAdmin,
+        mut ids: Vec<MessageId>,
+    ) -> Result<HashSet<MessageId>, StoreError> {
+        ids.retain(|id| self.own_ids.binary_search(id).is_err());
+        let mut found = HashSet::new();
+        for ids in ids.chunks(BATCH as usize) {
+            let listed = store.listed(ids, Extent::CAUSES).await?.into_iter().filter(|one| is_in_doubt(&one.summary));
+            found.extend(listed.filter_map(|one| one.summary.id.parse().ok().map(MessageId)));
+        }
+        Ok(found)
+    }
+
+    /// Loads the statuses of the messages, except those that are skipped because they are in doubt.
+    async fn statuses(&self, store: &dyn OutboxAdmin, ids: &[MessageId]) -> Result<Vec<MessageStatus>, StoreError> {
+        let mut statuses = store.statuses(ids).await?;
+        if self.skips_in_doubt() {
+            let suspects = statuses.iter().filter(|status| status.reason.as_deref() == Some(in_doubt::REASON.as_str()));
+            let skipped = self.in_doubt_among(store, suspects.map(|status| status.id).collect()).await?;
+            statuses.retain(|status| !skipped.contains(&status.id));
+        }
+        Ok(statuses)
     }
 
     /// The number of IDs that the operator named.
@@ -210,7 +259,7 @@ impl Plan {
         let mut selected = Selected { at_ms: self.at_ms, ..Selected::default() };
         let (mut scan, mut earliest) = (Scan::new(store, filter, None).await?, Vec::new());
         while let Some(ids) = scan.next(limit + 1).await? {
-            for status in store.statuses(&ids).await? {
+            for status in self.statuses(store, &ids).await? {
                 match status.is_expired && !self.include_expired {
                     true => self.consider(&mut selected, &status, limit),
                     false => earliest.extend((status.state == State::Dead).then_some(status)),
@@ -280,7 +329,7 @@ impl Plan {
     ) -> Result<(), StoreError> {
         ids.retain(|id| among.is_none_or(|among| among.binary_search(id).is_ok()));
         for ids in ids.chunks(COUNT_MAX + 1) {
-            for status in store.statuses(ids).await? {
+            for status in self.statuses(store, ids).await? {
                 self.consider(selected, &status, limit);
             }
         }

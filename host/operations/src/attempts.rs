@@ -8,6 +8,7 @@ use outboxd_store::{EntryDetails, HistoryEntry, MessageDetail, OutboxAdmin, Stor
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::event_types::PluginTypes;
 use super::events::Recipients;
 use super::format::counted;
 use super::story::Story;
@@ -17,6 +18,9 @@ use super::story::Story;
 pub struct FullStory {
     #[serde(flatten)]
     pub story: Story,
+    /// The event's type. Present if its plugin has `event_type`.
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    pub event_type: Option<String>,
     /// Present if the message was fanned out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recipients: Option<Recipients>,
@@ -25,8 +29,14 @@ pub struct FullStory {
 }
 
 impl FullStory {
-    pub async fn load(store: &dyn OutboxAdmin, id: MessageId, story: Story) -> Result<FullStory, StoreError> {
+    pub async fn load(
+        store: &dyn OutboxAdmin,
+        id: MessageId,
+        story: Story,
+        types: &PluginTypes,
+    ) -> Result<FullStory, StoreError> {
         Ok(FullStory {
+            event_type: types.of_message(&story.message),
             recipients: Recipients::of(store, id).await?,
             records: AttemptRecord::load(store, id, &story.message).await?,
             story,

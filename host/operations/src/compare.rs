@@ -132,7 +132,8 @@ async fn compare_one(
     let summary = &recording.message.summary;
     let at_ms = recording.message.history.last().map_or(summary.created_at_ms, |entry| entry.at_ms);
     let replay = Replay { time_ms: at_ms.max(0).unsigned_abs(), step_ms: 0, salt: "" };
-    let claim = claim(old, id, recording)?;
+    let mut claim = claim(old, id, recording)?;
+    new.check_type(&mut claim.message)?;
     let old_run = run(old, &claim, playback, replay).await?;
     // Most replays match exactly, and need no control.
     if check_against_record(&old_run, &old_run, playback).is_err() {

@@ -280,11 +280,12 @@ async fn call_as_recorded(
 }
 
 pub(super) fn claim(plugin: &OnePlugin, id: MessageId, recording: &Recording) -> Result<Claim, String> {
-    let message = recording.as_handled(id)?;
+    let mut message = recording.as_handled(id)?;
     let topic = &recording.message.summary.topic;
     if !handles(plugin, topic) {
         return Err(format!("the plugin's manifest does not list topic {topic:?}"));
     }
+    plugin.check_type(&mut message)?;
     let (lease_id, attempt) = (LeaseId(Uuid::nil()), Attempt(1));
     Ok(Claim {
         message,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use outboxd_base::redact;
 use outboxd_base::times::now_ms;
-use outboxd_core::{CopyTopic, MessageId, State, endpoint_rules as rules, one_line};
+use outboxd_core::{CopyTopic, MessageId, State, endpoint_rules as rules, in_doubt, one_line};
 use outboxd_store::{
     Endpoint, EndpointChange, EndpointDelivery, EndpointFilter, EndpointState, Extent, KeySummary, NewEndpoint,
     OutboxAdmin, Search, StoreError, new_endpoint_secret,
@@ -18,7 +18,9 @@ use utoipa::ToSchema;
 
 use super::actor::{Person, Switch};
 use super::bulk::{Broken, Done};
+use super::event_types::PluginTypes;
 use super::find;
+use super::format::{IN_DOUBT, is_in_doubt};
 use super::replay::{Replay, Request};
 use crate::OperationError;
 
@@ -135,6 +137,10 @@ pub async fn deliveries(
 ) -> Result<DeliveryPage, OperationError> {
     let mut deliveries =
         store.endpoint_deliveries(&endpoint.id, &endpoint.tenant, after, limit.saturating_add(1)).await?;
+    // Customers see this list, and the stored error advises the operator.
+    for one in deliveries.iter_mut().filter(|one| in_doubt::is_in_doubt(one.reason.as_deref(), one.error.as_deref())) {
+        one.error = Some(IN_DOUBT.into());
+    }
     let next = next_page(&mut deliveries, limit).map(|last| last.id.clone());
     Ok(DeliveryPage { deliveries, next })
 }
@@ -235,13 +241,33 @@ pub async fn enable(store: &dyn OutboxAdmin, person: &Person, endpoint: &Endpoin
 }
 
 /// Enables an endpoint, resends its dead letters and waiting retries, and returns how many. They include everything that it
-/// missed while it was disabled. Expired and discarded ones stay dead. After an error, it is safe to repeat.
+/// missed while it was disabled. Expired and discarded ones stay dead, as do those in doubt. After an error, it is safe to
+/// repeat.
 pub async fn enable_and_resend(
     store: &dyn OutboxAdmin,
     person: &Person,
     endpoint: &Endpoint,
     spacing: Duration,
 ) -> Result<u64, OperationError> {
+    Ok(resend(store, person, endpoint, spacing, PluginTypes::default()).await?.count)
+}
+
+#[doc(hidden)]
+#[derive(Default)]
+pub struct Resent {
+    pub count: u64,
+    pub in_doubt_skipped: u64,
+}
+
+/// Like [`enable_and_resend`], for plugins that may have event types.
+#[doc(hidden)]
+pub async fn resend(
+    store: &dyn OutboxAdmin,
+    person: &Person,
+    endpoint: &Endpoint,
+    spacing: Duration,
+    types: PluginTypes,
+) -> Result<Resent, OperationError> {
     // In an ordered topic, events that are due meanwhile would overtake the missed ones.
     let topics = store.bounded_stats().await?.into_iter().map(|stats| stats.topic);
     for topic in topics.filter(|topic| CopyTopic::is_for_endpoints(topic)) {
@@ -253,15 +279,16 @@ pub async fn enable_and_resend(
     change(store, person, endpoint, "enable-endpoint", "", EndpointChange::Enable).await?;
     let terms = [("state", "dead"), ("state", "pending")].into_iter().collect();
     let request = Request { terms, endpoint: Some(endpoint.id.clone()), missed: true, spacing, ..Request::default() };
-    let replay = Replay::new(store, request, Vec::new(), now_ms()).await?;
+    let replay = Replay::new(store, request, Vec::new(), now_ms()).await?.with_types(types);
     let selection = replay.select(store, usize::MAX).await?;
     let blockers = blockers_left_out(store, endpoint, &selection.ids()).await?;
-    let resent = replay.carry_out(store, &selection, person, &|_| {}).await?.changed;
-    for blocker in store.listed(&blockers, Extent::CAUSES).await? {
+    let count = replay.carry_out(store, &selection, person, &|_| {}).await?.changed;
+    // One in doubt may still be redriven, so later events must not overtake it.
+    for blocker in store.listed(&blockers, Extent::CAUSES).await?.into_iter().filter(|one| !is_in_doubt(&one.summary)) {
         person.switches(store, &blocker.summary.topic, Switch::Skip(&endpoint.id)).await?;
     }
     resume(store, endpoint).await?;
-    Ok(resent)
+    Ok(Resent { count, in_doubt_skipped: selection.in_doubt_skipped() })
 }
 
 /// Finds the dead letters that block an ordered endpoint and are not resent, such as a test event. `resent` is sorted.

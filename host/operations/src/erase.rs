@@ -46,7 +46,7 @@ impl Erasure {
     ) -> Result<Matches, StoreError> {
         let mut matches = Matches::default();
         for search in self.searches() {
-            let filter = Filter { query: search.into(), recipients: recipients.clone() };
+            let filter = Filter { query: search.into(), recipients: recipients.clone(), in_doubt: false };
             let mut scan = Scan::new(store, &filter, None).await?;
             while let Some(ids) = scan.next(usize::MAX).await? {
                 for ids in ids.chunks(BATCH as usize) {

@@ -12,6 +12,7 @@ use utoipa::ToSchema;
 use super::across::{Across, Named, Target};
 use super::bulk::BATCH;
 use super::copy_info::CopyInfo;
+use super::event_types::PluginTypes;
 use super::linked::Linked;
 use super::merged::HasStore;
 use super::story::{SPREAD_MS, SPREAD_MS_BUSY, WINDOW, ids_around};
@@ -90,6 +91,9 @@ impl fmt::Display for Recipients {
 pub struct Event {
     #[serde(flatten)]
     pub summary: MessageSummary,
+    /// The event's type. Present if its plugin has `event_type`.
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    pub event_type: Option<String>,
     /// Present if the message was fanned out. Its own state `delivered` then only means that it was routed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recipients: Option<Recipients>,
@@ -101,17 +105,24 @@ pub struct Event {
 }
 
 impl Event {
-    /// Adds their recipients to messages, and its event to each copy.
-    pub async fn all(store: &dyn OutboxAdmin, messages: Vec<Listed>) -> Result<Vec<Event>, StoreError> {
+    /// Adds their types and recipients to messages, and its event to each copy.
+    pub async fn all(
+        store: &dyn OutboxAdmin,
+        messages: Vec<Listed>,
+        types: &PluginTypes,
+    ) -> Result<Vec<Event>, StoreError> {
         let mut found = recipients(store, &Vec::from_iter(messages.iter().filter_map(maybe_routed))).await?;
-        let copies = Vec::from_iter(messages.iter().filter_map(maybe_copy).filter(|_| store.replays().is_ok()));
-        let copies = Linked::load(store, &copies, Extent::CAUSES).await?;
-        let mut copies: HashMap<_, _> =
-            copies.iter().filter_map(|copy| Some((copy.id.to_string(), copy.info()?))).collect();
-        let event = |listed: Listed| Event {
-            recipients: found.remove(&listed.summary.id),
-            copy: copies.remove(&listed.summary.id),
-            ..Event::alone(listed)
+        let ids = messages.iter().filter_map(|listed| needs_headers(listed, types)).filter(|_| store.replays().is_ok());
+        let linked = Linked::load(store, &Vec::from_iter(ids), Extent::CAUSES).await?;
+        let linked: HashMap<_, _> = linked.iter().map(|one| (one.id.to_string(), one)).collect();
+        let event = |listed: Listed| {
+            let linked = linked.get(&listed.summary.id);
+            Event {
+                event_type: linked.and_then(|one| types.of_row(&listed.summary.topic, one.lineage(), &one.headers)),
+                recipients: found.remove(&listed.summary.id),
+                copy: linked.and_then(|one| one.info()),
+                ..Event::alone(listed)
+            }
         };
         Ok(messages.into_iter().map(event).collect())
     }
@@ -120,12 +131,14 @@ impl Event {
     pub async fn across<S: HasStore>(
         outboxes: &mut Across<S>,
         messages: Vec<Named<Listed>>,
+        types: &PluginTypes,
     ) -> Result<Vec<Named<Event>>, StoreError> {
         let mut asked = Vec::new();
         for target in &outboxes.targets {
             let own = messages.iter().filter(|message| message.outbox == target.name).map(|message| &message.item);
-            let related =
-                Vec::from_iter(own.filter(|listed| maybe_routed(listed).or(maybe_copy(listed)).is_some()).cloned());
+            let related = Vec::from_iter(
+                own.filter(|listed| maybe_routed(listed).or(needs_headers(listed, types)).is_some()).cloned(),
+            );
             if !related.is_empty() {
                 asked.push(Target {
                     name: target.name.clone(),
@@ -137,7 +150,8 @@ impl Event {
         let mut found = HashMap::new();
         if !asked.is_empty() {
             let mut asked = Across { patience: outboxes.patience, ..Across::new(asked, Vec::new()) };
-            let ask = |(outbox, related): (S, Vec<Listed>)| async move { Event::all(outbox.store(), related).await };
+            let ask =
+                |(outbox, related): (S, Vec<Listed>)| async move { Event::all(outbox.store(), related, types).await };
             let keep = |target: Target<_>, events: Vec<Event>| {
                 found.extend(events.into_iter().map(|event| ((target.name.clone(), event.summary.id.clone()), event)));
             };
@@ -152,7 +166,7 @@ impl Event {
     }
 
     fn alone(Listed { summary, payload_start, .. }: Listed) -> Event {
-        Event { summary, recipients: None, copy: None, payload_start }
+        Event { summary, event_type: None, recipients: None, copy: None, payload_start }
     }
 
     /// The topic that it was published to.
@@ -177,8 +191,10 @@ fn maybe_routed(Listed { summary, last, .. }: &Listed) -> Option<MessageId> {
     summary.id.parse().ok().filter(|_| may_be).map(MessageId)
 }
 
-fn maybe_copy(Listed { summary, .. }: &Listed) -> Option<MessageId> {
-    CopyTopic::parse(&summary.topic).and(summary.id.parse().ok()).map(MessageId)
+/// Returns the ID of a message that may be a copy or have a type.
+fn needs_headers(Listed { summary, .. }: &Listed, types: &PluginTypes) -> Option<MessageId> {
+    let may_be = CopyTopic::parse(&summary.topic).is_some() || types.of_topic(&summary.topic).is_some();
+    summary.id.parse().ok().filter(|_| may_be).map(MessageId)
 }
 
 /// Returns the recipients of those messages that were routed, by ID.

@@ -10,7 +10,7 @@ use std::str::FromStr;
 
 use outboxd_base::times;
 use outboxd_core::endpoint_rules::TENANT_HEADER;
-use outboxd_core::{MessageId, Routing, State, TopicPattern, endpoint_topic};
+use outboxd_core::{MessageId, Routing, State, TopicPattern, endpoint_topic, in_doubt};
 use outboxd_store::{Copies, RecipientSearch, Search};
 use uuid::Uuid;
 
@@ -46,9 +46,14 @@ pub const FILTERS: [(&str, bool, &str); 11] = [
     ("until", false, "The end of the range that `since` starts, written the same way."),
 ];
 
-/// The same for those that name a recipient. The length of [`FILTERS`] is part of a released type.
+/// The same for the newer filters. The length of [`FILTERS`] is part of a released type.
 #[doc(hidden)]
-pub const RECIPIENT_FILTERS: [(&str, bool, &str); 3] = [
+pub const MORE_FILTERS: [(&str, bool, &str); 4] = [
+    (
+        "in_doubt",
+        false,
+        "`true` matches dead letters that may have arrived. Without it, redrives and replays skip them.",
+    ),
     ("plugin", true, "The name of the plugin that gets the message."),
     ("tenant", false, "The tenant whose endpoints get the message."),
     ("endpoint", true, "The ID of the endpoint that gets the message."),
@@ -58,8 +63,7 @@ const fn names<const N: usize>() -> [&'static str; N] {
     let mut names = [""; N];
     let mut index = 0;
     while index < N {
-        names[index] =
-            if index < FILTERS.len() { FILTERS[index].0 } else { RECIPIENT_FILTERS[index - FILTERS.len()].0 };
+        names[index] = if index < FILTERS.len() { FILTERS[index].0 } else { MORE_FILTERS[index - FILTERS.len()].0 };
         index += 1;
     }
     names
@@ -86,7 +90,7 @@ impl Terms {
     pub const NAMES: [&str; FILTERS.len()] = names();
 
     #[doc(hidden)]
-    pub const ALL_NAMES: [&str; FILTERS.len() + RECIPIENT_FILTERS.len()] = names();
+    pub const ALL_NAMES: [&str; FILTERS.len() + MORE_FILTERS.len()] = names();
 
     pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (*name, value.as_str()))
@@ -112,14 +116,17 @@ impl Terms {
 
     /// Parses the terms as of `now_ms`, from which times such as `2h` count back.
     pub fn query_at(&self, now_ms: i64) -> Result<Query, String> {
-        let Filter { query, recipients } = self.filter_at(now_ms, &[])?;
+        let Filter { query, recipients, in_doubt } = self.filter_at(now_ms, &[])?;
+        if in_doubt {
+            return Err("the filter in_doubt is not supported here".into());
+        }
         if recipients.narrows() { Err("the filter endpoint is not supported here".into()) } else { Ok(query) }
     }
 
     /// Whether they name a plugin, a tenant or an endpoint.
     #[doc(hidden)]
     pub fn names_recipient(&self) -> bool {
-        self.pairs().any(|(name, _)| RECIPIENT_FILTERS.iter().any(|(known, ..)| *known == name))
+        self.pairs().any(|(name, _)| matches!(name, "plugin" | "tenant" | "endpoint"))
     }
 
     #[doc(hidden)]
@@ -137,6 +144,7 @@ impl Terms {
             return Err(format!("a search can have at most {TERMS_MAX} filters"));
         }
         let mut query = Query::default();
+        let mut in_doubt = false;
         let moment = |name: &str, text: &str, parsed: Option<i64>| {
             let invalid =
                 || format!("{name} {text:?} is not a time; use 2h, or in UTC 02:14, 2026-11-30 or 2026-11-30T02:14");
@@ -159,6 +167,9 @@ impl Terms {
                 }
                 "plugin" => recipients.topics.extend(topics_of(find_plugin(value, plugins)?)),
                 "endpoint" => recipients.endpoints.push(value.into()),
+                "cause" if value.starts_with(in_doubt::PREFIX) => {
+                    query.causes.push(format!("{}: {value}", in_doubt::REASON.as_str()));
+                }
                 "cause" => query.causes.push(value.into()),
                 "header" => {
                     let (name, value) = value.split_once('=').ok_or(format!("header {value:?} is not NAME=VALUE"))?;
@@ -170,7 +181,10 @@ impl Terms {
                 "tenant" => drop(search.headers.insert(TENANT_HEADER.into(), value.into())),
                 "id" => query.id = Some(value.parse()?),
                 "failed" if value == "true" => search.failed = true,
-                "failed" => return Err(format!("failed {value:?} is not supported; use failed=true or omit it")),
+                "in_doubt" if value == "true" => in_doubt = true,
+                "failed" | "in_doubt" => {
+                    return Err(format!("{name} {value:?} is not supported; use {name}=true or omit it"));
+                }
                 "since" => search.time_ms.start = moment(name, value, times::parse_moment(value, now_ms))?,
                 "until" => search.time_ms.end = moment(name, value, times::parse_range_end(value, since, now_ms))?,
                 _ if value.trim().is_empty() => return Err("the text to search for is empty".into()),
@@ -182,11 +196,14 @@ impl Terms {
             return Err(format!("since must be before until, but they are {since} and {until}"));
         }
         query.search.failed |= !query.causes.is_empty();
+        if query.search.states.is_empty() && in_doubt {
+            query.search.states = vec![State::Dead];
+        }
         // Delivered messages have no reason, and the other states have small indexes.
         if query.search.states.is_empty() && (query.search.failed || !query.search.reasons.is_empty()) {
             query.search.states = UNDELIVERED.into();
         }
-        Ok(Filter { query, recipients })
+        Ok(Filter { query, recipients, in_doubt })
     }
 }
 
@@ -280,6 +297,8 @@ impl From<Search> for Query {
 pub struct Filter {
     pub query: Query,
     pub recipients: RecipientSearch,
+    /// Matches only messages in doubt.
+    pub in_doubt: bool,
 }
 
 impl Filter {
@@ -289,14 +308,14 @@ impl Filter {
 
     /// Returns the same filter with another search.
     pub fn with(&self, search: Search) -> Filter {
-        Filter { query: Query { search, ..self.query.clone() }, recipients: self.recipients.clone() }
+        Filter { query: Query { search, ..self.query.clone() }, ..self.clone() }
     }
 }
 
 /// Matches rows by their own topic and key.
 impl<Q: Into<Query>> From<Q> for Filter {
     fn from(query: Q) -> Self {
-        Filter { query: query.into(), recipients: RecipientSearch::default() }
+        Filter { query: query.into(), ..Filter::default() }
     }
 }
 

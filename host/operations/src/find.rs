@@ -6,13 +6,13 @@ use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use outboxd_base::times::clock;
-use outboxd_core::{Lineage, MessageId, State};
+use outboxd_core::{Lineage, MessageId, State, in_doubt};
 use outboxd_store::{Copies, EndpointFilter, Extent, Listed, OutboxAdmin, Scanned, Search, StoreError};
 use uuid::Uuid;
 
 use super::fields::Field;
 use super::filter::{Filter, IdPart, Query, UNDELIVERED};
-use super::format::{counted, number};
+use super::format::{counted, is_in_doubt, number};
 use super::linked::without_copies;
 use super::stable_ids::row_id;
 
@@ -227,7 +227,7 @@ pub async fn count_purgeable(store: &dyn OutboxAdmin, query: &Query) -> Result<C
 /// Searches the window that follows `after`, and also returns its size. The search may stop at `enough` matches.
 async fn window(
     store: &dyn OutboxAdmin,
-    Filter { query, recipients }: &Filter,
+    Filter { query, recipients, in_doubt }: &Filter,
     after: Option<MessageId>,
     enough: usize,
 ) -> Result<(Scanned, u32), StoreError> {
@@ -239,8 +239,11 @@ async fn window(
     };
     let Some((first, last)) = rest else { return Ok((Scanned::default(), size)) };
     let ids = overlap(&query.search.ids, &(Uuid::from_u128(first)..=Uuid::from_u128(last)));
-    let search = Search { ids, ..query.search.clone() };
-    let needs_failures = !query.causes.is_empty() || query.redriven;
+    let mut search = Search { ids, ..query.search.clone() };
+    if *in_doubt && search.reasons.is_empty() {
+        search.reasons = vec![in_doubt::REASON];
+    }
+    let needs_failures = !query.causes.is_empty() || query.redriven || *in_doubt;
     let (mut scanned, mut listed, size) = if let Some(field) = search.text.as_deref().and_then(Field::parse) {
         let (scanned, size) = field.scan(store, &search, recipients, size).await?;
         if !needs_failures {
@@ -255,6 +258,7 @@ async fn window(
     } else {
         return Ok((recipients.scan(store, &search, size, enough.min(size as usize) as u32).await?, size));
     };
+    listed.retain(|message| !in_doubt || is_in_doubt(&message.summary));
     listed.retain(|message| !query.redriven || message.is_redriven());
     listed.retain(|message| query.causes.is_empty() || query.causes.contains(&message.cause()));
     let matches: HashSet<Uuid> = listed.iter().filter_map(|message| message.summary.id.parse().ok()).collect();
@@ -267,9 +271,10 @@ fn overlap(a: &RangeInclusive<Uuid>, b: &RangeInclusive<Uuid>) -> RangeInclusive
 }
 
 /// Completes a filter with what only the outbox can tell.
-async fn resolved(store: &dyn OutboxAdmin, Filter { query, recipients }: &Filter) -> Result<Filter, StoreError> {
-    let mut filter = Filter { query: with_id(store, query).await?, recipients: recipients.clone() };
-    if recipients.copies == Copies::None {
+async fn resolved(store: &dyn OutboxAdmin, given: &Filter) -> Result<Filter, StoreError> {
+    let query = &given.query;
+    let mut filter = Filter { query: with_id(store, query).await?, ..given.clone() };
+    if given.recipients.copies == Copies::None {
         return Ok(filter);
     }
     let search = &mut filter.query.search;

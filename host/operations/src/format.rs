@@ -3,11 +3,14 @@
 use std::str::Chars;
 
 use outboxd_base::times::{now_ms, relative, span};
-use outboxd_core::Reason;
+use outboxd_core::{Reason, in_doubt};
 use outboxd_store::{HistoryEntry, MessageDetail, MessageSummary};
 use serde::de::IgnoredAny;
 
 use super::filter::SHORT_ID_DIGITS;
+
+/// Describes a message in doubt, also for customers.
+pub(crate) const IN_DOUBT: &str = "in doubt: it may have arrived, so it is not retried";
 
 /// Writes a number as `12,345`.
 pub fn number(number: impl Into<i128>) -> String {
@@ -44,6 +47,7 @@ pub fn fate(message: &MessageSummary) -> String {
             let took_ms = message.delivered_at_ms.map_or(0, |at| at.saturating_sub(message.created_at_ms));
             format!("delivered {} after it was published", span(took_ms.max(1).unsigned_abs()))
         }
+        _ if is_in_doubt(message) => IN_DOUBT.into(),
         ("dead", Some(Reason::Cancelled)) => "cancelled by its plugin".into(),
         ("dead", Some(Reason::Discarded)) => "discarded by an operator".into(),
         ("dead", Some(Reason::Expired)) => "expired before it was delivered".into(),
@@ -59,6 +63,28 @@ pub fn fate(message: &MessageSummary) -> String {
         _ if is_due => format!("waiting for attempt {}", attempts.saturating_add(1)),
         _ => format!("attempt {} is due {}", attempts.saturating_add(1), relative(message.available_at_ms)),
     }
+}
+
+pub(crate) fn is_in_doubt(message: &MessageSummary) -> bool {
+    message.state == "dead" && in_doubt::is_in_doubt(message.reason.as_deref(), message.last_error.as_deref())
+}
+
+/// Replaces the stored reason of a message in doubt, which would say that it has no attempts left.
+#[doc(hidden)]
+pub fn shown_reason<'a>(reason: Option<&'a str>, error: Option<&str>) -> Option<&'a str> {
+    if in_doubt::is_in_doubt(reason, error) { Some("in doubt") } else { reason }
+}
+
+/// The same for a cause. The filter `cause` accepts both forms.
+#[doc(hidden)]
+pub fn shown_cause(cause: &str) -> &str {
+    let parts = cause.split_once(": ").filter(|(reason, error)| in_doubt::is_in_doubt(Some(reason), Some(error)));
+    parts.map_or(cause, |(_, error)| error)
+}
+
+#[doc(hidden)]
+pub fn describe_in_doubt_skipped(count: u64) -> Option<String> {
+    (count > 0).then(|| format!("skipping {} in doubt, which may have arrived", counted(count, "message")))
 }
 
 /// Says what a reason means. The usual one, a plugin's request for a retry, needs no words.
@@ -86,7 +112,7 @@ pub fn describe_reason(reason: &str) -> Option<&str> {
 /// Puts its reason before an error, unless the error says it too.
 #[doc(hidden)]
 pub fn explained(reason: Option<&str>, error: &str) -> String {
-    match reason.filter(|reason| !error.starts_with(reason)).and_then(describe_reason) {
+    match shown_reason(reason, Some(error)).filter(|reason| !error.starts_with(reason)).and_then(describe_reason) {
         Some(reason) => format!("{reason}: {error}"),
         None => error.into(),
     }

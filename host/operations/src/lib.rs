@@ -29,6 +29,8 @@ pub mod erase;
 pub mod erase_plan;
 mod error;
 #[doc(hidden)]
+pub mod event_types;
+#[doc(hidden)]
 pub mod events;
 mod fields;
 pub mod filter;

@@ -8,7 +8,7 @@ use outboxd_base::handler::Handler;
 use outboxd_base::plugins::CallControl;
 use outboxd_brokers::Brokers;
 use outboxd_core::transcript::Transcript;
-use outboxd_core::{Checkpoint, Claim, Draft, Outcome};
+use outboxd_core::{Checkpoint, Claim, Draft, EventTypes, Message, Outcome, one_line};
 use outboxd_egress::{BrokerScript, BrokerSend, Exchange, Exchanges, Replay, Script, ScriptedConfirm, ScriptedReply};
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -121,6 +121,30 @@ impl OnePlugin {
         let loading = started.elapsed();
         let guest = Arc::new(Guest::new(sandbox, Arc::default(), version));
         Ok(OnePlugin { manifest, digest: content.digest, handler: Arc::new(guest.clone()), guest, brokers, loading })
+    }
+
+    #[doc(hidden)]
+    pub fn event_types(&self) -> Option<&EventTypes> {
+        self.guest.version.extras.event_types.as_ref()
+    }
+
+    /// Puts a message's event type into its header, as a relay does. The error says why a relay would not call the plugin.
+    #[doc(hidden)]
+    pub fn check_type(&self, message: &mut Message) -> Result<(), String> {
+        let Some(types) = self.event_types() else { return Ok(()) };
+        let topic = self.guest.version.code.setup.shown_topic(message);
+        let Some(event_type) = types.of(topic, &message.headers).map(String::from) else {
+            return Err(format!("a relay would dead-letter it: it has no event type in the header {:?}", types.header));
+        };
+        let is_subscribed = self.manifest.subscriptions.iter().any(|subscription| subscription.matches(topic));
+        if is_subscribed && !types.wants(topic, &message.headers) {
+            return Err(format!("a relay would skip it: {:?} is not in subscribe_types", one_line(&event_type, 80)));
+        }
+        if message.header(&types.header) != Some(&event_type) {
+            message.headers.retain(|(name, _)| *name != types.header);
+            message.headers.push((types.header.clone(), event_type));
+        }
+        Ok(())
     }
 
     /// Calls the plugin with one message, subject to its grants. An error means that the host failed.

@@ -7,7 +7,7 @@ use clap::Args;
 use outboxd_admin::operations::act::{Action, Plan, RATE_DEFAULT, spacing};
 use outboxd_admin::operations::bulk;
 use outboxd_admin::operations::filter::IdPart;
-use outboxd_admin::operations::format::{counted, sentence};
+use outboxd_admin::operations::format::{counted, describe_in_doubt_skipped, sentence};
 use outboxd_admin::operations::selected::Caveats;
 use outboxd_base::times::now_ms;
 use outboxd_store::OutboxAdmin;
@@ -124,7 +124,10 @@ async fn carry_out(store: &dyn OutboxAdmin, plan: &Plan, choice: &Choice, option
     let mut selected = plan.select(store, usize::MAX).await?;
     let count = selected.ids.len() as u64;
     note_caveats(&selected.caveats, choice);
-    if count == 0 && action == Action::Discard && choice.ids.is_empty() && choice.filters.common.state.is_empty() {
+    let in_doubt = plan.in_doubt_skipped(store).await?;
+    note_in_doubt(in_doubt);
+    let names_state = !choice.filters.common.state.is_empty() || choice.filters.common.in_doubt;
+    if count == 0 && action == Action::Discard && choice.ids.is_empty() && !names_state {
         output::note("only pending and held messages were searched; add --state dead to discard dead letters");
     }
     if options.leaves_recipients {
@@ -148,7 +151,7 @@ async fn carry_out(store: &dyn OutboxAdmin, plan: &Plan, choice: &Choice, option
     let progress = Progress::new(if action == Action::Redrive { "redriving" } else { "changing" });
     let changed = plan.carry_out(store, &selected, &user::person(), &|count| progress.at(count)).await?.changed;
     drop(progress);
-    report(plan, changed)?;
+    report(plan, changed, in_doubt)?;
     if changed < count {
         output::note(&format!("skipped {} that changed after the count", counted(count - changed, "message")));
     }
@@ -156,6 +159,12 @@ async fn carry_out(store: &dyn OutboxAdmin, plan: &Plan, choice: &Choice, option
         topics::warn_if_unknown(store, &choice.filters.common.topic).await;
     }
     Ok(())
+}
+
+pub fn note_in_doubt(skipped: u64) {
+    if let Some(note) = describe_in_doubt_skipped(skipped) {
+        output::note(&format!("{note}; to send those, select them with --in-doubt, or pass their own IDs"));
+    }
 }
 
 fn note_caveats(caveats: &Caveats, choice: &Choice) {
@@ -170,7 +179,7 @@ fn note_caveats(caveats: &Caveats, choice: &Choice) {
 }
 
 /// Prints the result. The command fails if a message that was named by its ID was not changed.
-fn report(plan: &Plan, changed: u64) -> anyhow::Result<()> {
+fn report(plan: &Plan, changed: u64, in_doubt: u64) -> anyhow::Result<()> {
     let of = plan.named().map(|named| format!(" of {named}")).unwrap_or_default();
     let (done, left) = match plan.action {
         Action::Redrive => (redriven(changed, plan.spacing), "are not dead letters and were left as they are"),
@@ -191,7 +200,7 @@ fn report(plan: &Plan, changed: u64) -> anyhow::Result<()> {
         output::note("\"outboxd redrive --stop\" stops those that are still waiting");
     }
     match plan.named() {
-        Some(named) if changed < named => bail!("{}{of} {left}", named - changed),
+        Some(named) if changed + in_doubt < named => bail!("{}{of} {left}", named - changed - in_doubt),
         _ => Ok(()),
     }
 }

@@ -7,7 +7,7 @@ use anyhow::bail;
 use clap::{Args, Subcommand};
 use outboxd_admin::operations::act::{RATE_DEFAULT, spacing};
 use outboxd_admin::operations::endpoints::{self, Update};
-use outboxd_admin::operations::format::counted;
+use outboxd_admin::operations::format::{counted, describe_in_doubt_skipped};
 use outboxd_base::input;
 use outboxd_store::{Endpoint, OutboxAdmin};
 use serde_json::json;
@@ -16,7 +16,7 @@ use super::change::{self, Effect, error};
 use super::options::Global;
 use super::replay::spread;
 use super::show_endpoints::{self, ListArgs, ShowArgs};
-use super::{output, user};
+use super::{filters, output, user};
 use crate::config::WrongSettings;
 
 /// The largest file with a secret. Bytes.
@@ -75,7 +75,7 @@ pub enum EndpointsCommand {
     Enable {
         #[command(flatten)]
         endpoint: Id,
-        /// Also send its dead letters and waiting retries now, except expired and discarded ones
+        /// Also send its dead letters and waiting retries now, except those that are expired, discarded or in doubt
         #[arg(long)]
         resend: bool,
         /// Resend at this rate, such as 20/s or 30/m
@@ -109,7 +109,7 @@ impl Id {
 #[derive(Debug, Args)]
 pub struct Fields {
     /// Topic or pattern that the endpoint receives, such as 'orders.*'. Repeat it or use commas to list all. A new
-    /// endpoint without any receives every topic
+    /// endpoint without any receives every topic. If the plugin has event_type, patterns match the type
     #[arg(long = "topic", value_name = "PATTERN")]
     topics: Vec<String>,
     /// Extra header for each request. Repeat to list all
@@ -205,8 +205,16 @@ pub async fn endpoints(global: &Global, command: EndpointsCommand) -> anyhow::Re
         }
         EndpointsCommand::Enable { endpoint, rate, .. } => {
             let endpoint = endpoint.find(store).await?;
-            let resent = endpoints::enable_and_resend(store, &person, &endpoint, rate).await.map_err(error)?;
-            report(&endpoint, &format!("is enabled; resending {}{}", counted(resent, "message"), spread(rate, resent)));
+            let resent =
+                endpoints::resend(store, &person, &endpoint, rate, filters::types(global)?).await.map_err(error)?;
+            let count = resent.count;
+            report(&endpoint, &format!("is enabled; resending {}{}", counted(count, "message"), spread(rate, count)));
+            if let Some(note) = describe_in_doubt_skipped(resent.in_doubt_skipped) {
+                output::note(&format!(
+                    "{note}; to send those, run: outboxd redrive --in-doubt --endpoint {:?}",
+                    endpoint.id
+                ));
+            }
         }
         EndpointsCommand::Delete { endpoint, yes } => {
             let endpoint = endpoint.find(store).await?;

@@ -5,7 +5,7 @@ use std::sync::Once;
 use clap::Args;
 use outboxd_admin::operations::across::Named;
 use outboxd_admin::operations::causes::{Group, activity_of, causes_of};
-use outboxd_admin::operations::format::number;
+use outboxd_admin::operations::format::{number, shown_cause};
 use outboxd_store::{Period, Store, StoreError, Tallies};
 
 use super::options::Global;
@@ -74,5 +74,11 @@ fn outboxes_of(group: &Group) -> String {
 
 fn row(group: &Group) -> Vec<String> {
     let topics = Vec::from_iter(group.topics.clone()).join(", ");
-    vec![number(group.dead), number(group.waiting), group.how_often().unwrap_or_default(), topics, group.cause.clone()]
+    vec![
+        number(group.dead),
+        number(group.waiting),
+        group.how_often().unwrap_or_default(),
+        topics,
+        shown_cause(&group.cause).into(),
+    ]
 }

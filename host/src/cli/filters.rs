@@ -1,6 +1,7 @@
 //! Options that choose messages, for every command that lists, tries or changes some.
 
 use clap::Args;
+use outboxd_admin::operations::event_types::PluginTypes;
 use outboxd_admin::operations::filter::{Filter, IdPart, Terms};
 use outboxd_admin::operations::find;
 use outboxd_core::{MessageId, Routing};
@@ -64,6 +65,9 @@ pub struct CommonFilters {
     /// Only dead letters and messages that wait for a retry, not scheduled or discarded messages
     #[arg(long, help_heading = HEADING)]
     failed: bool,
+    /// Only dead letters that may have arrived (see retry.at_most_once). Without it, redrive and replay skip them
+    #[arg(long, help_heading = HEADING)]
+    pub in_doubt: bool,
     /// Only messages since this time: 2h (ago), or in UTC 02:14 or 2026-11-30T02:14. A delivered or dead message counts
     /// by when it finished, any other by when it was published
     #[arg(long, value_name = "TIME", help_heading = HEADING)]
@@ -82,6 +86,7 @@ impl Filters {
 impl CommonFilters {
     pub fn terms(&self) -> Terms {
         let failed = self.failed.then(|| "true".to_owned());
+        let in_doubt = self.in_doubt.then(|| "true".to_owned());
         let values: [(&str, &[String]); Terms::ALL_NAMES.len() - 1] = [
             ("text", self.text.as_slice()),
             ("id", self.id.as_slice()),
@@ -94,6 +99,7 @@ impl CommonFilters {
             ("reason", &self.reason),
             ("cause", &self.cause),
             ("failed", failed.as_slice()),
+            ("in_doubt", in_doubt.as_slice()),
             ("since", self.since.as_slice()),
             ("until", self.until.as_slice()),
         ];
@@ -108,6 +114,10 @@ pub fn plugins_for(global: &Global, terms: &Terms) -> anyhow::Result<Vec<Routing
 
 pub fn plugins(global: &Global) -> anyhow::Result<Vec<Routing>> {
     Ok(Folder::read(&settings::load_plain(global)?).routing)
+}
+
+pub fn types(global: &Global) -> anyhow::Result<PluginTypes> {
+    Ok(Folder::read(&settings::load_plain(global)?).types)
 }
 
 pub fn parse(global: &Global, terms: &Terms) -> anyhow::Result<Filter> {

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use outboxd_admin::operations::events::Event;
 use outboxd_admin::operations::filter::IdPart;
 use outboxd_admin::operations::find::{self, Rows};
+use outboxd_admin::operations::format::shown_reason;
 use outboxd_base::times::clock;
 use outboxd_core::MessageId;
 use outboxd_store::Store;
@@ -89,7 +90,7 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
     let page = |store: Store| async move { find::page_of(rows, &*store.admin, filter, after, limit, patience).await };
     let found = outboxes.search(limit, page).await?;
     let listed = found.messages.iter().chain(&found.older).cloned().collect();
-    let messages = Event::across(&mut outboxes, listed).await?;
+    let messages = Event::across(&mut outboxes, listed, &filters::types(global)?).await?;
     outbox::note_unavailable(&outboxes.unavailable);
     if args.json {
         output::json(&messages)?;
@@ -101,9 +102,11 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
         }
     } else {
         let has_copies = messages.iter().any(|event| event.item.copy.is_some());
-        let mut head = vec!["id", "topic", "recipient", "key", "state", "attempts", "published", "reason", "error"];
-        head.retain(|name| has_copies || *name != "recipient");
-        output::line(output::named_table(&head, &messages, |event| row(event, has_copies)));
+        let has_types = messages.iter().any(|event| event.item.event_type.is_some());
+        let mut head =
+            vec!["id", "topic", "type", "recipient", "key", "state", "attempts", "published", "reason", "error"];
+        head.retain(|name| (has_types || *name != "type") && (has_copies || *name != "recipient"));
+        output::line(output::named_table(&head, &messages, |event| row(event, has_types, has_copies)));
     }
     if let Some(store) = outbox::alone(&outboxes).filter(|_| found.searched.is_some() || began.elapsed().as_secs() > 0)
         && let Some(advice) = find::index_advice(store, query).await
@@ -125,7 +128,7 @@ pub async fn list(global: &Global, args: ListArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn row(event: &Event, has_recipient: bool) -> Vec<String> {
+fn row(event: &Event, has_type: bool, has_recipient: bool) -> Vec<String> {
     let message = &event.summary;
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
     let ago = output::relative(message.created_at_ms);
@@ -142,14 +145,16 @@ fn row(event: &Event, has_recipient: bool) -> Vec<String> {
     }
     let copy = event.copy.as_ref();
     let mut cells = vec![output::id(&message.id), copy.map_or(&message.topic, |copy| &copy.topic).clone()];
+    let failed = event.explained_by();
+    cells.extend(has_type.then(|| text(&event.event_type)));
     cells.extend(has_recipient.then(|| copy.map_or("", |copy| copy.recipient()).into()));
     cells.extend([
         event.key().unwrap_or_default().into(),
         state,
         message.attempts.to_string(),
         published,
-        text(&event.explained_by().reason),
-        text(&event.explained_by().last_error),
+        shown_reason(failed.reason.as_deref(), failed.last_error.as_deref()).unwrap_or_default().into(),
+        text(&failed.last_error),
     ]);
     cells
 }

@@ -14,7 +14,7 @@ use outboxd_base::times::now_ms;
 use outboxd_core::MessageId;
 use outboxd_store::OutboxAdmin;
 
-use super::act::UNASKED_MAX;
+use super::act::{UNASKED_MAX, note_in_doubt};
 use super::change::{self, Effect, error};
 use super::doctor::manifests::Folder;
 use super::filters::CommonFilters;
@@ -96,12 +96,14 @@ async fn replay_in(
     };
     let folder = Folder::read(config);
     let mut replay = Replay::new(store, request, folder.routing.clone(), now_ms()).await.map_err(error)?;
+    replay = replay.with_types(folder.types.clone());
     if args.include_recipients {
         replay = replay.with_recipients(store).await?;
     }
     let selection = replay.select(store, usize::MAX).await?;
     let (count, counts) = (selection.count(), selection.counts());
     note_caveats(&selection, &folder);
+    note_in_doubt(selection.in_doubt_skipped());
     if args.ids.is_empty() || count == 0 {
         output::note(&format!("{} ({})", describe_reach(oldest_delivery(store).await?), retention(config)));
     }
@@ -129,10 +131,11 @@ async fn replay_in(
     if changed == 0 {
         topics::warn_if_unknown(store, &args.filters.topic).await;
     }
+    let explained = changed + selection.in_doubt_skipped();
     match replay.named() {
-        Some(named) if changed < named => bail!(
+        Some(named) if explained < named => bail!(
             "{} of {named} were left as they are: they are purged, not delivered, or not for this recipient",
-            named - changed
+            named - explained
         ),
         _ => Ok(()),
     }

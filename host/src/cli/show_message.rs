@@ -8,7 +8,7 @@ use outboxd_admin::operations::attempts::{AttemptRecord, FullStory};
 use outboxd_admin::operations::copy_info::CopyInfo;
 use outboxd_admin::operations::events::Recipient;
 use outboxd_admin::operations::filter::IdPart;
-use outboxd_admin::operations::format::{describe_reason, fate, pretty_json, short_digest, trace_id};
+use outboxd_admin::operations::format::{describe_reason, fate, pretty_json, short_digest, shown_reason, trace_id};
 use outboxd_admin::operations::shown_once::ShownOnce;
 use outboxd_admin::operations::story::{Children, Story, is_redriven_before, is_replayed_before};
 use outboxd_core::{binary, one_line, safe_text};
@@ -17,7 +17,7 @@ use outboxd_store::{HistoryEntry, MessageDetail, MessageSummary, TopicStats};
 use super::options::Global;
 use super::output::{self, moment, relative, span};
 use super::routed::Routed;
-use super::{outbox, settings};
+use super::{filters, outbox, settings};
 
 /// Most bytes of an indented payload or checkpoint.
 const SHOWN_BYTES_MAX: usize = 256 << 10;
@@ -36,7 +36,7 @@ pub async fn show(global: &Global, id: &IdPart, json: bool) -> anyhow::Result<()
             false => bail!("message {id} was deleted after its delivery; not yet delivered: {}", left.join("; ")),
         }
     };
-    let story = FullStory::load(&*store, id, story).await?;
+    let story = FullStory::load(&*store, id, story, &filters::types(global)?).await?;
     if json {
         return output::json(&Named { outbox: found.name, item: story });
     }
@@ -52,7 +52,10 @@ pub async fn show(global: &Global, id: &IdPart, json: bool) -> anyhow::Result<()
 
 /// Formats what a message's own row contains. `topics` tell whether its topic is paused.
 pub fn story(message: &MessageDetail, topics: &[TopicStats]) -> String {
-    render(&FullStory { story: Story::of(message.clone()), recipients: None, records: Vec::new() }, topics)
+    render(
+        &FullStory { story: Story::of(message.clone()), event_type: None, recipients: None, records: Vec::new() },
+        topics,
+    )
 }
 
 fn render(full: &FullStory, topics: &[TopicStats]) -> String {
@@ -65,6 +68,9 @@ fn render(full: &FullStory, topics: &[TopicStats]) -> String {
     line("message", summary.id.clone());
     let copy = CopyInfo::of(message);
     line("topic", one_line(copy.as_ref().map_or(&summary.topic, |copy| &copy.topic), 200));
+    if let Some(event_type) = &full.event_type {
+        line("event type", one_line(event_type, 200));
+    }
     if let Some(key) = copy.as_ref().map_or(&summary.key, |copy| &copy.key) {
         line("key", one_line(key, 200));
     }
@@ -206,7 +212,8 @@ fn state(message: &MessageDetail) -> String {
         "dead" => summary.dead_at_ms.map(|at| format!(", {}", relative(at))).unwrap_or_default(),
         _ => String::new(),
     };
-    let reason = summary.reason.as_ref().map(|reason| format!(" ({reason})")).unwrap_or_default();
+    let reason = shown_reason(summary.reason.as_deref(), summary.last_error.as_deref());
+    let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
     format!("{}{reason}{when}", summary.state)
 }
 
@@ -218,7 +225,7 @@ fn attempt(entry: &HistoryEntry, trace: Option<&str>, record: &AttemptRecord, sh
         if record.was_routed { "routed" } else { &entry.result },
         span(entry.took_ms)
     );
-    if let Some(reason) = entry.reason.as_deref().and_then(describe_reason) {
+    if let Some(reason) = shown_reason(entry.reason.as_deref(), entry.error.as_deref()).and_then(describe_reason) {
         let _ = write!(text, ", {reason}");
     }
     if let Some(status) = entry.http_status {

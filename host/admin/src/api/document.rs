@@ -7,7 +7,7 @@ use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
 use utoipa::openapi::{Content, OpenApi, Paths, Ref, RefOr, Required, ResponseBuilder};
 use utoipa::{IntoParams, PartialSchema as _, ToSchema};
 
-use crate::operations::filter::{FILTERS, RECIPIENT_FILTERS};
+use crate::operations::filter::{FILTERS, MORE_FILTERS};
 use crate::operations::selected::is_zero;
 
 #[derive(utoipa::OpenApi)]
@@ -134,6 +134,6 @@ impl IntoParams for Filters {
                 ParameterBuilder::new().name(name).parameter_in(ParameterIn::Query).required(Required::False);
             parameter.description(Some(description)).schema(Some(schema)).build()
         };
-        FILTERS.into_iter().chain(RECIPIENT_FILTERS).map(parameter).collect()
+        FILTERS.into_iter().chain(MORE_FILTERS).map(parameter).collect()
     }
 }

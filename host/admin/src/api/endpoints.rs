@@ -18,6 +18,7 @@ use crate::error::Problem;
 use crate::operations::actor::Person;
 use crate::operations::bulk::Done;
 use crate::operations::endpoints::{self, DeliveryPage, EndpointPage, Update, parse_grace};
+use crate::operations::selected::is_zero;
 use crate::query::parse_id;
 use crate::replays::parse_rate;
 
@@ -111,7 +112,7 @@ pub async fn list_deliveries(
 pub struct AddEndpointRequest {
     tenant: String,
     url: String,
-    /// Topic patterns such as `orders.*`. The default is every topic.
+    /// Patterns such as `orders.*`, for topics or, if the plugin has `event_type`, for types. The default is all.
     topics: Option<Vec<String>>,
     /// Extra headers for each request.
     headers: Option<BTreeMap<String, String>>,
@@ -210,7 +211,7 @@ pub async fn disable_endpoint(
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EnableEndpointRequest {
-    /// Also redrives the endpoint's dead letters, except expired and discarded ones.
+    /// Also redrives the endpoint's dead letters, except those that are expired, discarded or in doubt.
     #[serde(default)]
     resend: bool,
     /// The rate of the resend, such as `20/s`. The default is `100/s`.
@@ -223,6 +224,9 @@ pub struct EnabledEndpoint {
     endpoint: Endpoint,
     /// The number of messages that will be resent.
     resent: u64,
+    /// Dead letters that stay dead because they are in doubt. Redrive them with the filter `in_doubt`. Omitted if zero.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    in_doubt_skipped: u64,
 }
 
 /// Enable an endpoint
@@ -237,11 +241,11 @@ pub async fn enable_endpoint(
 ) -> Result<Json<EnabledEndpoint>, Problem> {
     let Json(EnableEndpointRequest { resend, rate }) = request?;
     let (store, spacing) = (&*admin.store, parse_rate(rate.as_deref())?);
-    let resent = match resend {
-        true => endpoints::enable_and_resend(store, &person, &endpoint, spacing).await?,
-        false => endpoints::enable(store, &person, &endpoint).await.map(|()| 0)?,
+    let endpoints::Resent { count: resent, in_doubt_skipped } = match resend {
+        true => endpoints::resend(store, &person, &endpoint, spacing, admin.types()).await?,
+        false => endpoints::enable(store, &person, &endpoint).await.map(|()| Default::default())?,
     };
-    Ok(Json(EnabledEndpoint { endpoint: endpoints::find(store, &endpoint.id, None).await?, resent }))
+    Ok(Json(EnabledEndpoint { endpoint: endpoints::find(store, &endpoint.id, None).await?, resent, in_doubt_skipped }))
 }
 
 /// An empty object. A form on another site cannot send JSON.

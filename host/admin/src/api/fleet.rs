@@ -134,7 +134,7 @@ async fn list_messages(
         Ok::<_, StoreError>(Found { messages: admin.store.listed(&ids, Extent::ROWS).await?, ..Found::default() })
     };
     let found = across.search(limit, page).await?;
-    let events = Event::across(&mut across, found.messages).await?;
+    let events = Event::across(&mut across, found.messages, &selection.types()).await?;
     Ok(partial(&across, events))
 }
 
@@ -151,11 +151,11 @@ async fn search_messages(
             find::page_of(find::Rows::Messages, &*admin.store, filter, after, limit, Duration::ZERO).await
         })
         .await?;
-    let (delivered, undelivered): (Vec<_>, Vec<_>) = Event::across(&mut across, found.older)
+    let (delivered, undelivered): (Vec<_>, Vec<_>) = Event::across(&mut across, found.older, &selection.types())
         .await?
         .into_iter()
         .partition(|message| message.item.summary.state == "delivered");
-    let messages = Event::across(&mut across, found.messages).await?;
+    let messages = Event::across(&mut across, found.messages, &selection.types()).await?;
     let body = json!({
         "messages": messages,
         "count": found.count.count,

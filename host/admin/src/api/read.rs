@@ -132,17 +132,21 @@ pub async fn list_messages(
     if let Some(filter) = as_list_filter(&filter) {
         let page = admin.store.list(&filter, after, limit).await?.into_iter();
         let listed = page.map(|summary| Listed { summary, last: None, payload_start: String::new() }).collect();
-        return Ok(Json(Event::all(&*admin.store, listed).await?));
+        return Ok(Json(Event::all(&*admin.store, listed, &admin.types()).await?));
     }
     let ids = find::all_of(&*admin.store, &filter, after, limit as usize).await?;
-    Ok(Json(Event::all(&*admin.store, admin.store.listed(&ids, Extent::ROWS).await?).await?))
+    Ok(Json(Event::all(&*admin.store, admin.store.listed(&ids, Extent::ROWS).await?, &admin.types()).await?))
 }
 
 /// The same filter for the store's plain listing, which reads one page instead of a whole window.
-fn as_list_filter(Filter { query, recipients }: &Filter) -> Option<MessageFilter> {
+fn as_list_filter(Filter { query, recipients, in_doubt }: &Filter) -> Option<MessageFilter> {
     let state = query.search.states.first().copied();
     let plain = Search { states: Vec::from_iter(state), ..Search::default() };
-    (*query == plain.into() && !recipients.narrows()).then_some(MessageFilter { state, topic: None, reason: None })
+    (*query == plain.into() && !recipients.narrows() && !in_doubt).then_some(MessageFilter {
+        state,
+        topic: None,
+        reason: None,
+    })
 }
 
 /// One page of a search.
@@ -185,12 +189,12 @@ pub async fn search_messages(
     let found =
         find::page_of(Rows::Messages, &*admin.store, &filter, fields.after()?, limit as usize, Duration::ZERO).await?;
     Ok(Json(SearchResult {
-        messages: Event::all(&*admin.store, found.messages).await?,
+        messages: Event::all(&*admin.store, found.messages, &admin.types()).await?,
         count: found.count.count,
         more: found.count.more,
         next: found.next.map(|id| id.to_string()),
         searched: found.searched,
-        older_undelivered: Event::all(&*admin.store, found.older_undelivered).await?,
+        older_undelivered: Event::all(&*admin.store, found.older_undelivered, &admin.types()).await?,
         older_delivered: None,
     }))
 }

@@ -10,6 +10,7 @@ use crate::Admin;
 use crate::error::Problem;
 use crate::operations::actor::Person;
 use crate::operations::replay::{Counts, oldest_delivery};
+use crate::operations::selected::is_zero;
 use crate::replays::ReplayRequest;
 
 /// What a replay did, or would do.
@@ -23,6 +24,9 @@ pub struct ReplayResult {
     more: bool,
     #[serde(flatten)]
     counts: Counts,
+    /// Messages that match, but are skipped because they are in doubt. The filter `in_doubt` sends them. Omitted if zero.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    in_doubt_skipped: u64,
     /// The plugins that the skipped `fanned_out` messages went to. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     left_out: Vec<String>,
@@ -60,6 +64,7 @@ pub async fn replay_messages(
         changed,
         more: prepared.selection.more,
         counts: prepared.selection.counts(),
+        in_doubt_skipped: prepared.selection.in_doubt_skipped(),
         left_out: prepared.selection.left_out().names.iter().cloned().collect(),
         oldest_delivery_ms,
         selection: with_selection.then(|| prepared.token()),

@@ -14,7 +14,7 @@ use crate::error::Problem;
 use crate::operations::act::Action;
 use crate::operations::actor::Person;
 use crate::operations::bulk::Done;
-use crate::operations::selected::Caveats;
+use crate::operations::selected::{Caveats, is_zero};
 
 /// What an action would do.
 #[derive(Serialize, ToSchema)]
@@ -25,6 +25,9 @@ pub struct DryRunResult {
     more: bool,
     #[serde(flatten)]
     caveats: Caveats,
+    /// Messages that match, but are skipped because they are in doubt. The filter `in_doubt` sends them. Omitted if zero.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    in_doubt_skipped: u64,
     /// The plugins and tenants whose messages only `include_recipients` would discard. Omitted if there are none.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     left_out: BTreeSet<String>,
@@ -70,6 +73,7 @@ pub async fn act_on_messages(
         count: selected.ids.len() as u64,
         more: selected.more,
         caveats: selected.caveats,
+        in_doubt_skipped: prepared.in_doubt_skipped,
         left_out: prepared.left_out.names,
         selection: request.with_selection.then(|| selected.token()),
     })))

@@ -98,6 +98,10 @@ impl Selection {
         self.opened().next().map(|(_, admin)| admin.handlers.routing()).unwrap_or_default()
     }
 
+    pub(crate) fn types(&self) -> crate::operations::event_types::PluginTypes {
+        self.opened().next().map(|(_, admin)| admin.types()).unwrap_or_default()
+    }
+
     /// Prepares questions to the databases. Those that are known to be down are not asked.
     pub fn across(&self) -> Across<Admin> {
         let mut across = Across {

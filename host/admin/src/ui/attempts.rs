@@ -7,7 +7,7 @@ use outboxd_store::MessageDetail;
 
 use super::layout::{moment, optional, state, text};
 use crate::operations::attempts::{AttemptRecord, RecordedExchange};
-use crate::operations::format::{describe_reason, pretty_json, short_digest, trace_id};
+use crate::operations::format::{describe_reason, pretty_json, short_digest, shown_reason, trace_id};
 use crate::operations::shown_once::{ShownOnce, without_quote};
 use crate::operations::story::{is_redriven_before, is_replayed_before};
 
@@ -54,7 +54,7 @@ pub fn attempt(message: &MessageDetail, index: usize, record: &AttemptRecord, sh
             div {
                 b { "Attempt " (entry.attempt) } " " (state(if record.was_routed { "routed" } else { &entry.result })) " "
                 span.hint {
-                    @if let Some(reason) = entry.reason.as_deref().and_then(describe_reason) { (text(reason, 100)) " · " }
+                    @if let Some(reason) = shown_reason(entry.reason.as_deref(), entry.error.as_deref()).and_then(describe_reason) { (text(reason, 100)) " · " }
                     "took " (span(entry.took_ms))
                 }
                 dl.facts {

@@ -14,7 +14,7 @@ use crate::Admin;
 use crate::actions::{ActionRequest, FilterValue, Prepared};
 use crate::operations::act::{Action, RATE_DEFAULT, spacing};
 use crate::operations::filter::Terms;
-use crate::operations::format::sentence;
+use crate::operations::format::{describe_in_doubt_skipped, sentence};
 use crate::operations::selected::Caveats;
 use crate::query::Fields;
 
@@ -31,7 +31,7 @@ pub async fn show(
     let filters = terms.pairs().map(|(name, value)| (name.to_owned(), FilterValue::One(value.into()))).collect();
     let request =
         ActionRequest { all: true, filters, include_expired, include_recipients: true, ..ActionRequest::default() };
-    let Prepared { plan, selected, .. } = request.prepare(&admin, action).await?;
+    let Prepared { plan, selected, in_doubt_skipped, .. } = request.prepare(&admin, action).await?;
     let search = plan.query().map(|query| query.search.clone()).unwrap_or_default();
     let (question, count) = (sentence(&plan.describe(&selected)), selected.ids.len() as u64);
     let consequence = match action {
@@ -41,8 +41,9 @@ pub async fn show(
         Action::Discard => "They are not delivered unless you redrive them. Keys that wait for them continue.",
     };
     // A delivered message has no cause or reason, and the next page should show that it was delivered.
-    let afterwards =
-        ["state", "cause", "reason", "failed"].iter().fold(terms.clone(), |terms, name| terms.with(name, &[]));
+    let afterwards = ["state", "cause", "reason", "failed", "in_doubt"]
+        .iter()
+        .fold(terms.clone(), |terms, name| terms.with(name, &[]));
     let body = html! {
         form.panel.pad.question method="post" action=(url(format!("/do/messages/{}", action.as_str()))) {
             (csrf_field())
@@ -60,6 +61,7 @@ pub async fn show(
                 }
             }
             (caveats(&selected.caveats, &terms))
+            (in_doubt(in_doubt_skipped, "/confirm/redrive", &terms, &[]))
             @if action == Action::Discard && !search.takes(MessageState::Dead) {
                 p.hint {
                     "Dead letters are not included. "
@@ -89,6 +91,18 @@ pub async fn show(
         }
     };
     Ok(Page::new("Confirm", body))
+}
+
+/// Says how many messages in doubt are skipped, and links to the same confirmation for only those.
+pub fn in_doubt(skipped: u64, path: &str, terms: &Terms, options: &[(&str, Option<&str>)]) -> Markup {
+    html! {
+        @if let Some(caveat) = describe_in_doubt_skipped(skipped) {
+            p.caveat {
+                (sentence(&caveat)) ". "
+                a href=(url(link_with(path, &terms.with("in_doubt", &["true"]), options))) { "Send only the messages in doubt…" }
+            }
+        }
+    }
 }
 
 fn caveats(caveats: &Caveats, terms: &Terms) -> Markup {

@@ -19,7 +19,7 @@ use crate::operations::format::{counted, fate, number, sentence};
 use crate::operations::shown_once::ShownOnce;
 use crate::query::{Fields, parse_id};
 
-pub const FILTERS: [&str; 6] = ["text", "topic", "key", "state", "failed", "since"];
+pub const FILTERS: [&str; 7] = ["text", "topic", "header", "key", "state", "failed", "since"];
 
 /// Most webhooks on one page.
 const PAGE: usize = 25;
@@ -49,6 +49,7 @@ pub async fn log(admin: &Admin, endpoint: &Endpoint, path: &str, fields: &Fields
         (ids, found.next.map(|id| id.to_string()), searched)
     };
     let page = |after: Option<&str>| link_with(path, &terms, &[("after", after)]);
+    let types = admin.types();
     let mut rows = Vec::new();
     let mut is_live = ids.is_empty() || fields.one("done").is_some();
     for id in &ids {
@@ -58,6 +59,7 @@ pub async fn log(admin: &Admin, endpoint: &Endpoint, path: &str, fields: &Fields
             rows.push(row(
                 id,
                 &message,
+                types.of_message(&message),
                 &AttemptRecord::load(store, id, &message).await?,
                 endpoint,
                 &page(fields.one("after")),
@@ -106,7 +108,8 @@ fn filter(path: &str, fields: &Fields) -> Markup {
     html! {
         form.filter.panel action=(relative(path)) aria-label="Filter" {
             (outbox_field())
-            (input("Event type", "topic", "orders.paid"))
+            (input("Topic", "topic", "orders.paid"))
+            (input("Header", "header", "type=orders.paid"))
             (input("Key", "key", ""))
             (input("Text", "text", "payload.order=7"))
             (input("Since", "since", "2h or 2026-11-30"))
@@ -120,7 +123,14 @@ fn filter(path: &str, fields: &Fields) -> Markup {
     }
 }
 
-fn row(id: MessageId, message: &MessageDetail, records: &[AttemptRecord], endpoint: &Endpoint, back: &str) -> Markup {
+fn row(
+    id: MessageId,
+    message: &MessageDetail,
+    event_type: Option<String>,
+    records: &[AttemptRecord],
+    endpoint: &Endpoint,
+    back: &str,
+) -> Markup {
     let summary = &message.summary;
     let copy = CopyInfo::of(message);
     let last = message.history.last();
@@ -133,7 +143,7 @@ fn row(id: MessageId, message: &MessageDetail, records: &[AttemptRecord], endpoi
         li {
             details id={ "webhook-" (id) } {
                 summary {
-                    b { (text(copy.as_ref().map_or(&summary.topic, |copy| &copy.topic), 200)) } " "
+                    b { (text(event_type.as_ref().unwrap_or(copy.as_ref().map_or(&summary.topic, |copy| &copy.topic)), 200)) } " "
                     (state(&summary.state)) " "
                     @if let Some(status) = last.and_then(|last| last.http_status) { code.bad[status >= 300] { (status) } " " }
                     span.hint {

@@ -62,6 +62,7 @@ pub async fn act(
     fields.only(&[&["id", "back", "url", "topics", "headers", "no_headers", "grace", "secret", "message"]])?;
     let endpoint = endpoints::find(store, fields.one("id").unwrap_or_default(), None).await?;
     let mut changed = 1;
+    let mut in_doubt_skipped = 0;
     match action {
         Action::Update => endpoints::update(store, &person, &endpoint, update(fields)?).await?,
         Action::Rotate => {
@@ -71,17 +72,23 @@ pub async fn act(
         }
         Action::Disable => endpoints::disable(store, &person, &endpoint, None).await?,
         Action::Enable => endpoints::enable(store, &person, &endpoint).await?,
-        Action::Resend => changed = endpoints::enable_and_resend(store, &person, &endpoint, parse_rate(None)?).await?,
+        Action::Resend => {
+            let resent = endpoints::resend(store, &person, &endpoint, parse_rate(None)?, admin.types()).await?;
+            changed = resent.count;
+            in_doubt_skipped = resent.in_doubt_skipped;
+        }
         Action::ResendOne => {
             let ids = vec![parse_id(fields.one("message").unwrap_or_default())?];
             let request = Request { ids, endpoint: Some(endpoint.id), ..Request::default() };
-            let replay = Replay::new(store, request, admin.handlers.routing(), now_ms()).await?;
+            let replay =
+                Replay::new(store, request, admin.handlers.routing(), now_ms()).await?.with_types(admin.types());
             changed = replay.carry_out(store, &replay.select(store, 1).await?, &person, &|_| {}).await?.changed;
         }
         Action::Delete => endpoints::delete(store, &person, &endpoint).await?,
         Action::Test => endpoints::send_test_event(store, &person, &endpoint).await.map(|_| ())?,
     }
-    Ok(Redirect::to(&form.back(Done { changed, more: false })).into_response())
+    let back = form.back(Done { changed, more: false }) + &super::notice::in_doubt_skipped(in_doubt_skipped);
+    Ok(Redirect::to(&back).into_response())
 }
 
 fn update(fields: &Fields) -> Result<Update, Problem> {

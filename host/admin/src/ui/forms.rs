@@ -91,6 +91,7 @@ pub async fn act(
         request.rate.map(|_| format!("&spacing_ms={spacing_ms}")),
         (result.skipped > 0).then(|| format!("&skipped={}", result.skipped)),
         (result.caveats.expired > 0).then(|| format!("&expired={}", result.caveats.expired)),
+        Some(super::notice::in_doubt_skipped(result.in_doubt_skipped)),
     ];
     Ok(Redirect::to(&details.into_iter().flatten().fold(form.back(result.done), |url, detail| url + &detail)))
 }

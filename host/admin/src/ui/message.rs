@@ -17,7 +17,7 @@ use crate::Admin;
 use crate::error::Problem;
 use crate::operations::copy_info::CopyInfo;
 use crate::operations::events::Recipients;
-use crate::operations::format::{describe_reason, number, pretty_json, sentence};
+use crate::operations::format::{describe_reason, number, pretty_json, sentence, shown_reason};
 use crate::operations::shown_once::ShownOnce;
 use crate::operations::stable_ids::row_id;
 use crate::operations::story::{Children, Story};
@@ -72,7 +72,7 @@ pub async fn show(
         p #live-state data-live[is_live] { (progress) " " (sentence(&full.headline())) "." }
         div #live-waits data-live[is_live] { (waits) }
         div.split.even {
-            section #live-facts .panel.pad data-live[is_live] aria-label="Details" { (facts(story, copy.as_ref(), if full.recipients.is_some() { "routed" } else { "delivered" })) }
+            section #live-facts .panel.pad data-live[is_live] aria-label="Details" { (facts(story, full.event_type.as_deref(), copy.as_ref(), if full.recipients.is_some() { "routed" } else { "delivered" })) }
             section #live-content .panel.pad data-live[is_live] aria-label="Content" { (content(story)) }
         }
         div #live-related data-live[is_live] { (related::parents(story)) (children) }
@@ -134,12 +134,13 @@ fn actions(summary: &MessageSummary, recipients: Option<&Recipients>, disabled_e
     }
 }
 
-fn facts(story: &Story, copy: Option<&CopyInfo>, delivered: &str) -> Markup {
+fn facts(story: &Story, event_type: Option<&str>, copy: Option<&CopyInfo>, delivered: &str) -> Markup {
     let (message, summary) = (&story.message, &story.message.summary);
     let when = |name: &str, at: Option<i64>| html! { @if let Some(at) = at { dt { (name) } dd { (moment(at)) } } };
     html! {
         dl.facts {
             (optional("ID", Some(&summary.id)))
+            (optional("event type", event_type))
             @if let Some(CopyInfo { tenant: Some(tenant), endpoint: Some(id), .. }) = copy {
                 dt { "customer" } dd { a href=(url(endpoint::path(id))) { (text(tenant, 255)) " " code { (text(id, 255)) } } }
             }
@@ -148,7 +149,7 @@ fn facts(story: &Story, copy: Option<&CopyInfo>, delivered: &str) -> Markup {
             @if let Some(plugin) = &story.plugin { dt { "plugin" } dd { a href=(url(plugins::path(plugin))) { (text(plugin, 100)) } } }
             @if story.redrives > 0 { dt { "redrives" } dd { (story.redrives) " (see the " a href=(url("/changes")) { "audit log" } ")" } }
             @if story.replays > 0 { dt { "replays" } dd { (story.replays) " (see the " a href=(url("/changes")) { "audit log" } ")" } }
-            @if let Some(reason) = summary.reason.as_deref().and_then(describe_reason) { dt { "reason" } dd { (text(reason, 100)) } }
+            @if let Some(reason) = shown_reason(summary.reason.as_deref(), summary.last_error.as_deref()).and_then(describe_reason) { dt { "reason" } dd { (text(reason, 100)) } }
             (optional("error", summary.last_error.as_deref().filter(|_| !attempts::latest_has_error(message))))
             @if summary.lapses > 0 { dt { "expired leases" } dd { (summary.lapses) " (its relay crashed or hung during an attempt)" } }
             (when("published", Some(summary.created_at_ms)))

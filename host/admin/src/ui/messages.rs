@@ -71,8 +71,8 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
     let page = |after: Option<&str>| link_with("/messages", &terms, &[("after", after)]);
     let applies = |action: Action| action.states().iter().any(|state| query.search.takes(*state));
     let is_empty = found.messages.is_empty() && found.older_undelivered.is_empty();
-    let events = Event::all(&*admin.store, found.messages).await?;
-    let older = Event::all(&*admin.store, found.older_undelivered).await?;
+    let events = Event::all(&*admin.store, found.messages, &admin.types()).await?;
+    let older = Event::all(&*admin.store, found.older_undelivered, &admin.types()).await?;
     let body = html! {
         h1 { (title) }
         (filter(&terms, admin.snapshot.load().topics.iter().map(|stats| &stats.topic)))
@@ -161,7 +161,7 @@ pub fn filter<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) -> Ma
     let select = |name: &str, words: Vec<&str>| {
         html! {
             @for value in values(name) {
-                label { (sentence(name)) select name=(name) {
+                label { (sentence(&name.replace('_', " "))) select name=(name) {
                     option value="" { "any" }
                     @for word in &words { option selected[*word == value] { (word) } }
                     @if !value.is_empty() && !words.contains(&value) { option selected { (value) } }
@@ -194,6 +194,7 @@ pub fn filter<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) -> Ma
                     @for (name, example) in rarer { (input(name, example)) }
                     (select("reason", Reason::ALL.iter().map(|reason| reason.as_str()).collect()))
                     (select("failed", vec!["true"]))
+                    (select("in_doubt", vec!["true"]))
                 }
             }
             datalist #known { @for topic in topics.take(200) { option value=(topic) {} } }
@@ -203,13 +204,14 @@ pub fn filter<'a>(terms: &Terms, topics: impl Iterator<Item = &'a String>) -> Ma
 
 /// In a list of several outboxes, a row names its `outbox` and can't be selected.
 pub fn row(event: &Event, outbox: Option<&str>) -> Markup {
-    let Event { summary: message, recipients, copy, payload_start } = event;
+    let Event { summary: message, event_type, recipients, copy, payload_start } = event;
     html! {
         li {
             @if outbox.is_none() { input type="checkbox" name="id" value=(message.id) aria-label={ "Select " (short_id(&message.id)) }; }
             div {
                 @if let Some(name) = outbox { span.tag { (text(name, 200)) } " " }
                 a.title href=(url(link(&format!("/messages/{}", message.id), &[("outbox", outbox)]))) { (related::name(event.topic(), copy.as_ref(), &message.id)) }
+                @if let Some(name) = event_type { " " span.tag title="Event type" { (text(name, 200)) } }
                 " " (recipients.as_ref().map_or_else(|| state(&message.state), related::progress)) " "
                 span.hint {
                     @if let Some(key) = event.key() { "key " (text(key, 100)) @if recipients.is_none() { " · " } }

@@ -18,10 +18,16 @@ pub struct Notice {
     skipped: Option<u64>,
     /// Messages that were redriven although they had expired.
     expired: Option<u64>,
+    in_doubt_skipped: Option<u64>,
 }
 
 /// The parameters of a [`Notice`], which any page that a form leads back to must accept.
-pub const PARAMETERS: &[&str] = &["done", "changed", "more", "spacing_ms", "skipped", "expired"];
+pub const PARAMETERS: &[&str] = &["done", "changed", "more", "spacing_ms", "skipped", "expired", "in_doubt_skipped"];
+
+/// Returns the part of a notice's URL for the messages that were skipped because they are in doubt.
+pub fn in_doubt_skipped(count: u64) -> String {
+    if count > 0 { format!("&in_doubt_skipped={count}") } else { String::new() }
+}
 
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -53,7 +59,13 @@ impl Notice {
         let can_stop = matches!(self.done, Some(DoneAction::Redrive)) && self.changed > Some(1);
         html! {
             @if let Some(text) = self.text() {
-                p.notice role="status" { (text) @if can_stop { " " a href=(url("/confirm/stop-redrive")) { "Stop the redrive…" } } }
+                p.notice role="status" {
+                    (text) @if can_stop { " " a href=(url("/confirm/stop-redrive")) { "Stop the redrive…" } }
+                    @if let Some(count) = self.in_doubt_skipped {
+                        " Skipped because they are in doubt: " (count) ". "
+                        a href=(url("/messages?in_doubt=true")) { "Review and redrive messages in doubt" }
+                    }
+                }
             }
         }
     }
@@ -62,6 +74,7 @@ impl Notice {
         let count = self.changed.unwrap_or(0);
         let text = match (self.done?, count) {
             (_, 0) if self.skipped.is_some() => "Nothing was changed.".to_owned(),
+            (DoneAction::Redrive, 0) if self.in_doubt_skipped.is_some() => "Nothing was redriven.".to_owned(),
             (DoneAction::Redrive, 0) => "Nothing was redriven: only dead letters can be.".to_owned(),
             (DoneAction::RetryNow, 0) => "Nothing was changed: only pending messages can be retried now.".to_owned(),
             (DoneAction::Discard, 0) => {

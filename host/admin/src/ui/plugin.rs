@@ -52,6 +52,9 @@ pub async fn show(
             @if let Some(error) = &plugin.error { p.panel.pad.error { "Failed to load: " (text(error, 2000)) } }
         }
         div.head { h2 #plugins { "Topics" } (periods(period, |period| link(path, &[("period", Some(period))]))) }
+        @if let Some(types) = admin.types().of_plugin(&name).filter(|types| !types.wanted.is_empty()) {
+            p.hint { "It subscribes only to the event types " (text(&Vec::from_iter(types.wanted.iter().map(ToString::to_string)).join(", "), 2000)) "." }
+        }
         div #live-topics .panel data-live {
             @if topics.is_empty() { p.empty { "No messages yet." } } @else { (table.of_topics(Group { plugin, is_paused, topics })) }
         }

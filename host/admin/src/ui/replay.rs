@@ -7,7 +7,7 @@ use axum::response::Redirect;
 use maud::{Markup, html};
 use outboxd_base::times::span;
 
-use super::confirm::RATES;
+use super::confirm::{RATES, in_doubt};
 use super::context::{csrf_field, outbox_field, relative, url};
 use super::forms::Submitted;
 use super::frame::{Page, ProblemPage, Shown};
@@ -82,6 +82,7 @@ pub async fn show(State(admin): State<Admin>, fields: Result<Query<Fields>, Quer
                 p.caveat { (sentence(&note)) (text(&prepared.selection.left_out().named(), 2000)) ". Choose a subscriber, an endpoint or every recipient above." }
             }
             @for note in [counts.describe_expired(), counts.describe_expired_skipped()].into_iter().flatten() { p.caveat { (sentence(&note)) "." } }
+            (in_doubt(prepared.selection.in_doubt_skipped(), "/confirm/replay", &terms, &[("subscriber", fields.one("subscriber"))]))
             @if counts.delivered > 0 { p.hint { "Handlers run again, and publish their follow-ups and write-backs again." } }
             p.hint { (sentence(&reach)) "." }
             @if can_replay {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use outboxd_core::concurrency::CONCURRENCY_START;
 use outboxd_core::failure::{CallDetails, Past, Previous};
-use outboxd_core::{Claim, Routing};
+use outboxd_core::{Claim, EventTypes, Routing};
 use tokio::runtime::Handle;
 
 use super::{CallControl, Handled, Handler, Handlers, PluginConcurrency, Route, Scaling};
@@ -131,6 +131,10 @@ impl Plugins for ForeignHandlers {
 
     fn routing(&self) -> Vec<Routing> {
         self.0.routing()
+    }
+
+    fn event_types(&self, _: &str) -> Option<EventTypes> {
+        None
     }
 
     fn is_loading(&self) -> bool {

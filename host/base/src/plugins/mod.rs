@@ -10,7 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use outboxd_core::failure::{Contacts, Previous};
 use outboxd_core::transcript::Transcript;
-use outboxd_core::{Admission, BatchLimits, Claim, Order, Outcome, Rate, RetryPolicy, Routing};
+use outboxd_core::{Admission, BatchLimits, Claim, EventTypes, Order, Outcome, Rate, RetryPolicy, Routing};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -123,6 +123,9 @@ pub trait Plugins: Send + Sync {
     /// Returns which messages each running plugin gets.
     fn routing(&self) -> Vec<Routing>;
 
+    /// Returns the `event_type` and `subscribe_types` of a running plugin.
+    fn event_types(&self, plugin: &str) -> Option<EventTypes>;
+
     /// Returns whether plugins are still being loaded for the first time.
     fn is_loading(&self) -> bool;
 
@@ -173,6 +176,10 @@ impl<L: Layer> Plugins for L {
 
     fn routing(&self) -> Vec<Routing> {
         self.inner().routing()
+    }
+
+    fn event_types(&self, plugin: &str) -> Option<EventTypes> {
+        self.inner().event_types(plugin)
     }
 
     fn is_loading(&self) -> bool {

@@ -5,6 +5,8 @@ use std::collections::{HashMap, HashSet};
 use outboxd_core::{CopyTopic, Lineage, MessageId, Reason, Routing, State};
 use outboxd_store::{Extent, Listed, OutboxAdmin, ReplayFacts, StoreError};
 
+use crate::format::is_in_doubt;
+
 #[derive(Clone, Debug)]
 pub struct Candidate {
     pub id: MessageId,
@@ -16,7 +18,9 @@ pub struct Candidate {
     pub delivered_at_ms: i64,
     pub is_expired: bool,
     pub is_discarded: bool,
-    pub has_attempts: bool,
+    pub is_in_doubt: bool,
+    /// Its last attempt has a result. After a lease expiry, only a relay can decide whether the message is in doubt.
+    pub has_result: bool,
     /// No plugin version ran in its last attempt. The host itself delivered it, by making copies.
     pub was_copied: bool,
 }
@@ -36,7 +40,8 @@ impl Candidate {
                 state: State::parse(&summary.state)?,
                 delivered_at_ms: summary.delivered_at_ms.unwrap_or(summary.created_at_ms),
                 is_discarded: summary.reason.as_deref() == Some(Reason::Discarded.as_str()),
-                has_attempts: summary.attempts > 0,
+                is_in_doubt: is_in_doubt(&summary),
+                has_result: summary.attempts > 0 && summary.lapses == 0,
                 was_copied: last.is_some_and(|last| last.digest.is_none()),
                 topic: summary.topic,
                 key: summary.key,

@@ -22,6 +22,7 @@ pub use self::select::{Counts, Selection};
 use super::actor::Person;
 use super::bulk::{BATCH, Broken, Done, times};
 use super::endpoints;
+use super::event_types::PluginTypes;
 use super::filter::{Filter, IdPart, Query, Terms};
 use super::format::counted;
 use super::recipients::instead_of_events;
@@ -52,6 +53,9 @@ pub struct Replay {
     copies: RecipientSearch,
     recipient: Option<Recipient>,
     plugins: Vec<Routing>,
+    types: PluginTypes,
+    /// Selects only the copies in doubt, which are skipped otherwise.
+    in_doubt: bool,
 }
 
 impl Replay {
@@ -65,7 +69,7 @@ impl Replay {
         let invalid = |why: &str| Err(OperationError::Invalid(why.into()));
         request.ids.sort();
         request.ids.dedup();
-        let Filter { query, recipients: mut copies } =
+        let Filter { query, recipients: mut copies, in_doubt } =
             request.terms.filter_at(at_ms, &plugins).map_err(OperationError::Invalid)?;
         // Released commands must not start to send more.
         if !request.terms.names_recipient() {
@@ -96,7 +100,14 @@ impl Replay {
             );
         };
         query.search.oldest_first = true;
-        Ok(Replay { request, query, copies, recipient, plugins })
+        let types = PluginTypes::new(plugins.clone(), |_| None);
+        Ok(Replay { request, query, copies, recipient, plugins, types, in_doubt })
+    }
+
+    /// Makes it follow the plugins' `event_type` and `subscribe_types`.
+    #[doc(hidden)]
+    pub fn with_types(self, types: PluginTypes) -> Replay {
+        Replay { types, ..self }
     }
 
     /// Makes a fanned-out event stand for the recipients that have received it, unless one recipient is named.

@@ -10,6 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::candidate::Candidate;
 use crate::OperationError;
+use crate::event_types::PluginTypes;
 
 pub enum Recipient {
     Subscriber(Routing),
@@ -64,18 +65,20 @@ impl Recipient {
         }
     }
 
-    /// Whether the recipient still asks for the topic of one of its copies.
-    pub fn still_wants(&self, copy: &Candidate) -> bool {
-        match self {
-            Recipient::Subscriber(_) => true,
-            Recipient::Endpoint(endpoint, _) => {
-                copy.lineage().original().is_some_and(|of| endpoint_wants(&endpoint.topics, of.topic))
-            }
+    /// Whether the recipient still asks for the topic or the type of one of its copies.
+    pub fn still_wants(&self, copy: &Candidate, types: &PluginTypes) -> bool {
+        let Recipient::Endpoint(endpoint, _) = self else { return true };
+        let Some(of) = copy.lineage().original() else { return false };
+        let wants = |name: &str| endpoint_wants(&endpoint.topics, name);
+        match types.owner(&copy.topic) {
+            Some(plugin) => wants(types.matched(plugin, of.topic, &copy.headers).unwrap_or(of.topic)),
+            // Without the manifest, any header may have the type for which this copy was made.
+            None => wants(of.topic) || copy.headers.iter().any(|(_, value)| wants(value)),
         }
     }
 
     /// The copies that the recipient would get if the message were published now.
-    pub fn copies_of(&self, message: &Candidate) -> Vec<NewCopy> {
+    pub fn copies_of(&self, message: &Candidate, types: &PluginTypes) -> Vec<NewCopy> {
         let (id, topic) = (message.id.to_string(), message.topic.as_str());
         let copy = |topic: String, key: Option<String>, headers: Vec<(String, String)>| NewCopy {
             id: id_of_copy(message, &topic, key.as_deref()),
@@ -86,14 +89,20 @@ impl Recipient {
             after: Duration::ZERO,
         };
         match self {
-            Recipient::Subscriber(plugin) if plugin.subscribes_to(topic) => {
+            Recipient::Subscriber(plugin)
+                if plugin.subscribes_to(topic) && !types.declines(plugin, topic, &message.headers) =>
+            {
                 vec![copy(plugin.topic_of_copy(topic), None, vec![Lineage::header_of_copies(message.id)])]
             }
             Recipient::Endpoint(endpoint, plugins) if is_for(endpoint, message) => {
                 let key = message.key.as_deref();
                 let delivers = |plugin: &&Routing| {
                     let tenant = plugin.tenant.as_ref().and_then(|source| source.of(key, &message.headers));
-                    tenant == Some(endpoint.tenant.as_str()) && (plugin.subscribes_to(topic) || plugin.owns(topic))
+                    let matched = types.matched(plugin, topic, &message.headers);
+                    tenant == Some(endpoint.tenant.as_str())
+                        && (plugin.subscribes_to(topic) || plugin.owns(topic))
+                        && !types.declines(plugin, topic, &message.headers)
+                        && matched.is_some_and(|name| endpoint_wants(&endpoint.topics, name))
                 };
                 let made = |plugin: &Routing| {
                     let original = Original { id: &id, topic, key };
@@ -138,12 +147,11 @@ impl Recipient {
     }
 }
 
-/// Whether a producer's message has one of the endpoint's topics, and is not meant for another endpoint.
+/// Whether a message is a producer's, and is not meant for another endpoint.
 fn is_for(endpoint: &Endpoint, message: &Candidate) -> bool {
     message.original().is_none()
         && !message.is_endpoint_copy()
         && message.header(ENDPOINT_HEADER).is_none_or(|only| only == endpoint.id)
-        && endpoint_wants(&endpoint.topics, &message.topic)
 }
 
 /// Derives a new copy's ID, so that two replays at the same time insert it once. Like the ID of any copy, it begins with

@@ -13,7 +13,7 @@ use super::Replay;
 use super::candidate::Candidate;
 use super::recipient::Recipient;
 use crate::bulk::BATCH;
-use crate::filter::{Filter, Query};
+use crate::filter::{Filter, IdPart, Query};
 use crate::find::{self, COUNT_MAX, Scan};
 use crate::format::counted;
 use crate::recipients::LeftOut;
@@ -31,6 +31,7 @@ pub struct Selection {
     fanned_out: LeftOut,
     expired_skipped: u64,
     discarded_skipped: u64,
+    in_doubt_skipped: u64,
     /// The topics of the messages that were delivered before.
     repeated_topics: BTreeSet<String>,
 }
@@ -128,6 +129,12 @@ impl Selection {
         &self.fanned_out
     }
 
+    /// The number of copies that match, but are skipped because they are in doubt.
+    #[doc(hidden)]
+    pub fn in_doubt_skipped(&self) -> u64 {
+        self.in_doubt_skipped
+    }
+
     pub fn describe_discarded_skipped(&self) -> Option<String> {
         (self.discarded_skipped > 0)
             .then(|| format!("skipping {}", counted(self.discarded_skipped, "discarded message")))
@@ -161,6 +168,7 @@ struct Found {
     topics: BTreeSet<String>,
     expired: BTreeSet<MessageId>,
     discarded: BTreeSet<MessageId>,
+    in_doubt: BTreeSet<MessageId>,
     repeated_topics: BTreeSet<String>,
     fanned_out: LeftOut,
 }
@@ -188,7 +196,7 @@ impl Replay {
         }
         for step in std::mem::take(&mut found.wanted).into_values() {
             // A filter on the state selects among the copies that exist.
-            if self.request.terms.values("state").is_empty() {
+            if self.request.terms.values("state").is_empty() && !self.in_doubt {
                 self.add(step, &mut found);
             }
         }
@@ -202,6 +210,7 @@ impl Replay {
             fanned_out: found.fanned_out,
             expired_skipped: found.expired.len() as u64,
             discarded_skipped: found.discarded.len() as u64,
+            in_doubt_skipped: found.in_doubt.len() as u64,
             repeated_topics: found.repeated_topics,
         })
     }
@@ -226,7 +235,8 @@ impl Replay {
                 searches
             }
         };
-        let filter = Filter { query: self.query.clone(), recipients: self.copies.clone() };
+        // A copy in doubt can also be found through its original, which is not in doubt.
+        let filter = Filter { query: self.query.clone(), recipients: self.copies.clone(), in_doubt: false };
         searches.into_iter().map(|search| filter.with(search)).collect()
     }
 
@@ -245,13 +255,13 @@ impl Replay {
     fn consider(&self, message: &Candidate, found: &mut Found) {
         match &self.recipient {
             Some(recipient) if recipient.has(message) => {
-                if self.has_ids() || recipient.still_wants(message) {
+                if self.has_ids() || recipient.still_wants(message, &self.types) {
                     self.requeue(message, found);
                 }
             }
             _ if message.state != State::Delivered => {}
             Some(recipient) => {
-                for copy in recipient.copies_of(message) {
+                for copy in recipient.copies_of(message, &self.types) {
                     let ms = (message.delivered_at_ms - ID_SKEW_MS).clamp(0, (1 << 48) - 1);
                     let first = Uuid::from_u128((ms as u128) << 80).min(message.id.0);
                     found.first_copy = Some(found.first_copy.map_or(first, |least| least.min(first)));
@@ -282,7 +292,9 @@ impl Replay {
     fn plugins_of<'a>(&'a self, message: &'a Candidate) -> impl Iterator<Item = &'a str> {
         let own = message.original().and(CopyTopic::parse(&message.topic)).map(CopyTopic::plugin);
         let gets_it = move |plugin: &&Routing| {
-            own.is_none() && (plugin.subscribes_to(&message.topic) || plugin.owns(&message.topic))
+            own.is_none()
+                && (plugin.subscribes_to(&message.topic) || plugin.owns(&message.topic))
+                && !self.types.declines(plugin, &message.topic, &message.headers)
         };
         own.into_iter().chain(self.plugins.iter().filter(gets_it).map(|plugin| plugin.plugin.as_str()))
     }
@@ -316,15 +328,20 @@ impl Replay {
     /// Adds a message that exists, if the replay applies to its state. One that is in flight or waits for its first
     /// attempt is left alone.
     fn requeue(&self, message: &Candidate, found: &mut Found) {
+        if self.is_declined(message) || self.in_doubt && !message.is_in_doubt {
+            return;
+        }
         let search = &self.query.search;
         let applies = match message.state {
             State::Delivered => !self.request.missed,
             State::Dead => !message.is_discarded || self.has_ids() || search.reasons.contains(&Reason::Discarded),
-            State::Pending => message.has_attempts,
+            State::Pending => message.has_result,
             _ => false,
         };
         if message.is_discarded && !applies {
             found.discarded.extend((message.state == State::Dead).then_some(message.id));
+        } else if message.is_in_doubt && !self.in_doubt && !self.names(message.id) {
+            found.in_doubt.extend(search.takes(message.state).then_some(message.id));
         } else if applies && search.takes(message.state) {
             found.repeated_topics.extend((message.state == State::Delivered).then(|| message.topic.clone()));
             let (id, state, frees_dedup_key) = (message.id, message.state, message.original().is_some());
@@ -344,6 +361,17 @@ impl Replay {
         } else {
             found.steps.insert(step.id(), step);
         }
+    }
+
+    /// Whether it is a copy of a type that its plugin doesn't subscribe to.
+    fn is_declined(&self, copy: &Candidate) -> bool {
+        let found = self.types.owner(&copy.topic).zip(copy.lineage().original());
+        found.is_some_and(|(plugin, of)| self.types.declines(plugin, of.topic, &copy.headers))
+    }
+
+    /// Whether the operator has named a message by its own ID, and not by that of its event.
+    fn names(&self, id: MessageId) -> bool {
+        self.request.ids.binary_search(&id).is_ok() || self.query.id.as_ref().and_then(IdPart::whole) == Some(id)
     }
 
     /// Whether the operator chose the messages one by one. That overrides the precautions for filters.

@@ -376,6 +376,10 @@ impl Plugins for Registry {
         self.set.load().plugins.iter().map(|plugin| plugin.version.manifest.routing(&plugin.version.name)).collect()
     }
 
+    fn event_types(&self, plugin: &str) -> Option<outboxd_core::EventTypes> {
+        self.set.load().find(plugin)?.version.extras.event_types.clone()
+    }
+
     fn is_loading(&self) -> bool {
         self.is_loading.load(Relaxed)
     }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use outboxd_admin::operations::copies;
+use outboxd_admin::operations::event_types::PluginTypes;
 use outboxd_admin::operations::orphans::{self, Orphans};
 use outboxd_base::input::{self, SETTINGS_BYTES_MAX};
 use outboxd_base::schedule::Schedule;
@@ -25,6 +26,7 @@ pub struct Folder {
     pub plugins: Vec<Manifest>,
     /// Which messages each of those gets.
     pub routing: Vec<outboxd_core::Routing>,
+    pub types: PluginTypes,
     /// A key of one of those that requires the insert privilege.
     pub inserting_key: Option<&'static str>,
     /// The names of the shared limits that those join.
@@ -45,15 +47,11 @@ impl Folder {
             let file = component.with_extension("toml");
             let text = if file.is_file() { input::text_file(file, SETTINGS_BYTES_MAX).ok()? } else { String::new() };
             let manifest = rules.parse_for(name, &text, &config.secrets).ok()?;
-            Some((
-                manifest.routing(name),
-                inserting_key(&manifest, &text),
-                ManifestExtras::of(&text).shared_limit,
-                manifest,
-            ))
+            Some((manifest.routing(name), inserting_key(&manifest, &text), (name, ManifestExtras::of(&text)), manifest))
         });
-        let (routing, keys, limits, plugins): (_, Vec<_>, Vec<_>, _) = plugins.collect();
-        let shared_limits = limits.into_iter().flatten().collect();
+        let (routing, keys, extras, plugins): (Vec<_>, Vec<_>, BTreeMap<_, _>, _) = plugins.collect();
+        let types = PluginTypes::new(routing.clone(), |name| extras.get(name)?.event_types.clone());
+        let shared_limits = extras.into_values().filter_map(|extras| extras.shared_limit).collect();
         let inserting_key = keys.into_iter().flatten().next();
         let files = paths
             .iter()
@@ -62,6 +60,7 @@ impl Folder {
         Folder {
             plugins,
             routing,
+            types,
             inserting_key,
             shared_limits,
             files: files.collect(),

@@ -129,6 +129,12 @@ pub async fn check(global: &Global, file: &Path, json: bool) -> anyhow::Result<(
     if !checked.subscribe.is_empty() {
         output::line(format!("gets      copies of {}", checked.subscribe.join(" ")));
     }
+    if let Some(types) = one.event_types().filter(|types| !types.wanted.is_empty()) {
+        output::line(format!(
+            "types     only {}",
+            Vec::from_iter(types.wanted.iter().map(ToString::to_string)).join(" ")
+        ));
+    }
     output::line(format!("publishes {}", or_nothing(&checked.publish)));
     for CheckedSchedule { name, topic, next_runs, .. } in &checked.schedules {
         output::line(format!("schedule  {name} publishes {topic} at {}, …", next_runs.join(", ")));

@@ -29,7 +29,11 @@ pub async fn invoke(global: &Global, args: InvokeArgs) -> anyhow::Result<()> {
     let one = super::load(&config, &args.file, args.allow.clone(), AbsentSecrets::Missing).await?;
     let stem = args.file.file_stem().unwrap_or_default().to_string_lossy();
     let topic = args.topic.clone().unwrap_or_else(|| one.manifest.default_topic(&stem).to_owned());
-    let claims: Vec<Claim> = payloads.into_iter().map(|payload| claim(&args, topic.clone(), payload)).collect();
+    let mut claims: Vec<Claim> = payloads.into_iter().map(|payload| claim(&args, topic.clone(), payload)).collect();
+    for claim in &mut claims {
+        one.check_type(&mut claim.message)
+            .map_err(|why| WrongSettings::one(format!("{why}; set the type with --header")))?;
+    }
     let count_max = one.manifest.batch.map_or(1, |batch| batch.count);
     if claims.len() > count_max {
         let why = format!("{} payloads need a [batch] count of at least {0} in the manifest", claims.len());

@@ -67,8 +67,8 @@ pub async fn messages(Extension(selection): Selected, fields: Given<Fields>) -> 
             find::page_of(find::Rows::Events, &*admin.store, filter, after, limit, Duration::ZERO).await
         })
         .await?;
-    let events = Event::across(&mut across, found.messages).await?;
-    let older = Event::across(&mut across, found.older).await?;
+    let events = Event::across(&mut across, found.messages, &selection.types()).await?;
+    let older = Event::across(&mut across, found.older, &selection.types()).await?;
     let known: BTreeSet<String> =
         selection.opened().flat_map(|(_, admin)| topics::by_name(admin)).map(|topic| topic.stats.topic).collect();
     let page = |after: Option<&str>| link_with("/messages", terms, &[("after", after)]);

@@ -5,6 +5,7 @@
 //! The search is breadth first, so a failure is found on a shortest path. Time has two effects: a lease may end when no
 //! relay that is awake trusts it, and a relay may cease to trust its lease at any moment.
 
+mod at_most_once;
 mod effects;
 mod keys;
 mod protocol;

@@ -3,6 +3,7 @@
 //! The store's suite compares the databases, so most tests here use [`Stage::any`](outboxd_test_support::stage::Stage::any),
 //! and one or two for each feature run on all three.
 
+mod at_most_once;
 mod bad_input;
 mod batches;
 mod binary;
@@ -19,6 +20,7 @@ mod edges;
 mod endpoints;
 mod environments;
 mod error_sources;
+mod event_types;
 mod failures;
 mod fairness;
 mod feature_pairs;

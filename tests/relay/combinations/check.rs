@@ -16,9 +16,14 @@ pub fn findings(world: &World) -> Vec<String> {
         let got = at(&recipient);
         for (number, event) in world.events.iter().enumerate() {
             let own = Vec::from_iter(got.iter().copied().filter(|one| one.event == Some(number)));
+            if !world.setup.wants(plugin, &recipient, number) {
+                findings.extend(own.first().map(|_| format!("an unwanted type: event {number} at {recipient}")));
+                continue;
+            }
             let receipts = at("receipts").into_iter().filter(|one| one.event == Some(number));
             let receipts = (plugin.handler == Handler::FollowUps).then(|| ids(receipts).len());
             let problems = delivery(world, event, &own, receipts).into_iter().chain(withdrawal(world, event, &own));
+            let problems = problems.chain(repeat_without_operator(world, &own).filter(|_| plugin.at_most_once));
             findings.extend(problems.map(|problem| format!("{problem}: event {number} at {recipient}")));
         }
         findings.extend(order(world, plugin, &got).into_iter().map(|problem| format!("{problem} at {recipient}")));
@@ -72,6 +77,15 @@ fn delivery(world: &World, event: &Event, got: &[&Arrival], receipts: Option<usi
     .collect()
 }
 
+/// Under `at_most_once`, a 500 may have arrived too. A replay takes effect some time after its command, so replays are only counted.
+fn repeat_without_operator(world: &World, got: &[&Arrival]) -> Option<&'static str> {
+    let is_redriven =
+        |pair: &&[&Arrival]| world.redrives.iter().any(|ran| ran.end > pair[0].at && ran.start < pair[1].at);
+    let replays = world.resends.len() - world.redrives.len();
+    (got.windows(2).filter(|pair| !is_redriven(pair)).count() > replays)
+        .then_some("it was repeated despite at_most_once")
+}
+
 /// Only the attempt in flight may follow a cancel or a replace, or the one that a maximum wait has earned.
 fn withdrawal(world: &World, event: &Event, got: &[&Arrival]) -> Option<&'static str> {
     let is_violated = event.withdrawals.iter().any(|withdrawal| {
@@ -97,7 +111,7 @@ fn withdrawal(world: &World, event: &Event, got: &[&Arrival]) -> Option<&'static
 /// An ordered recipient gets a key's events in order, and ends with the last replacement.
 fn order(world: &World, plugin: &Plugin, got: &[&Arrival]) -> Vec<String> {
     // A frozen relay's request can arrive after its successor's.
-    if !matches!(plugin.order, Order::Block | Order::Skip) || world.setup.is_disturbed {
+    if !matches!(plugin.order, Order::Block | Order::Skip) || world.has_frozen {
         return Vec::new();
     }
     let mut by_key: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
@@ -111,7 +125,8 @@ fn order(world: &World, plugin: &Plugin, got: &[&Arrival]) -> Vec<String> {
         if plugin.order == Order::Block && !first_times.is_sorted() {
             problems.push(format!("key {key} arrived as {numbers:?}"));
         }
-        if key.starts_with('r') && !world.has_purged && numbers.last() != numbers.iter().max() {
+        let is_calm = !world.has_purged && !world.setup.is_disturbed;
+        if key.starts_with('r') && is_calm && numbers.last() != numbers.iter().max() {
             problems.push(format!("guarantee 8: key {key} ends on a replaced version in {numbers:?}"));
         }
     }

@@ -2,6 +2,8 @@
 
 use fastrand::Rng;
 
+const SOME_TYPES: &[&str] = &["order.paid", "order.s*"];
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     None,
@@ -26,6 +28,19 @@ pub struct Plugin {
     pub subscribes: bool,
     pub handler: Handler,
     pub order: Order,
+    /// Its `subscribe_types`.
+    pub types: Option<&'static [&'static str]>,
+    pub at_most_once: bool,
+}
+
+/// Returns the type of the event with this number.
+pub fn type_of(event: usize) -> &'static str {
+    ["order.created", "order.paid", "order.shipped"][event % 3]
+}
+
+/// Returns the patterns of an endpoint, if the events have types.
+pub fn types_of_endpoint(recipient: &str) -> &'static [&'static str] {
+    if recipient.ends_with("-1") { &["order.*"] } else { &["order.created", "order.paid"] }
 }
 
 impl Plugin {
@@ -49,6 +64,8 @@ pub struct Setup {
     pub deletes_delivered: bool,
     /// Whether relays are killed and frozen.
     pub is_disturbed: bool,
+    /// Whether the manifests have `event_type`.
+    pub has_types: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -91,6 +108,7 @@ pub enum Step {
         lags: bool,
     },
     KillRelay,
+    RestartRelay,
     FreezeRelay,
     Wait {
         ms: u64,
@@ -105,9 +123,34 @@ pub struct Scenario {
 impl Scenario {
     pub fn draw(seed: u64, may_disturb: bool) -> Scenario {
         let rng = &mut Rng::with_seed(seed);
-        let setup = Setup::draw(rng, may_disturb);
+        let setup = Setup::draw(rng, may_disturb).with_options(&mut Rng::with_seed(!seed));
         let steps = (0..60).map(|_| Step::draw(rng, &setup)).collect();
         Scenario { setup, steps }
+    }
+
+    /// Ordered recipients of different types, one of them with `at_most_once`. Three relays are killed and restarted.
+    pub fn of_event_types(seed: u64) -> Scenario {
+        let rng = &mut Rng::with_seed(seed);
+        let ordered = |name, handler, types, at_most_once| Plugin {
+            name,
+            subscribes: true,
+            handler,
+            order: Order::Block,
+            types,
+            at_most_once,
+        };
+        let plugins = vec![
+            ordered("crm", Handler::Endpoints, None, false),
+            ordered("lake", Handler::Webhook, Some(SOME_TYPES), true),
+        ];
+        let setup = Setup { plugins, broken_manifest: None, relays: 3, has_types: true, ..Setup::draw(rng, false) };
+        let mut steps = Vec::new();
+        for fault in [Step::KillRelay, Step::RestartRelay, Step::KillRelay] {
+            steps.extend((0..8).map(|_| Step::draw(rng, &setup)));
+            steps.extend((0..8).map(|_| Step::Publish { key: pick(rng, &["k3", "k4"]), expires: false }));
+            steps.push(fault);
+        }
+        Scenario { setup: Setup { is_disturbed: true, ..setup }, steps }
     }
 }
 
@@ -130,6 +173,8 @@ impl Setup {
                 subscribes,
                 handler,
                 order: pick(rng, &[Order::None, Order::Block, Order::Skip, Order::PerKey]),
+                types: None,
+                at_most_once: false,
             }
         };
         let plugins = ["crm", "lake"].into_iter().zip(handlers).take(1 + usize::from(subscribes)).map(plugin).collect();
@@ -144,7 +189,26 @@ impl Setup {
             relays,
             deletes_delivered,
             is_disturbed: is_disturbed && may_disturb,
+            has_types: false,
         }
+    }
+
+    fn with_options(mut self, rng: &mut Rng) -> Setup {
+        self.has_types = rng.bool();
+        self.relays += usize::from(self.is_disturbed);
+        for plugin in &mut self.plugins {
+            plugin.types = (self.has_types && plugin.subscribes && rng.bool()).then_some(SOME_TYPES);
+            plugin.at_most_once = plugin.handler != Handler::Batches && rng.u8(..3) == 0;
+        }
+        self
+    }
+
+    /// Returns whether a recipient has asked for the type of an event.
+    pub fn wants(&self, plugin: &Plugin, recipient: &str, event: usize) -> bool {
+        let matches =
+            |patterns: &[&str]| patterns.iter().any(|one| type_of(event).starts_with(one.trim_end_matches('*')));
+        let filters_endpoints = self.has_types && plugin.handler == Handler::Endpoints;
+        plugin.types.is_none_or(matches) && (!filters_endpoints || matches(types_of_endpoint(recipient)))
     }
 
     pub fn recipients(&self) -> impl Iterator<Item = (&Plugin, String)> {
@@ -174,9 +238,9 @@ impl Step {
             56..59 => Step::Replay { recipient, missed: rng.bool() },
             59..63 => Step::TogglePause { plugin },
             63 => Step::Purge,
-            64..66 => Step::Reload { plugin, canary: rng.bool() },
+            64..66 => Step::Reload { plugin, canary: rng.bool() && !setup.plugins[plugin].at_most_once },
             66..76 => Step::SetTarget { recipient, fails: rng.bool(), lags: rng.bool() },
-            76..78 if setup.is_disturbed => pick(rng, &[Step::KillRelay, Step::FreezeRelay]),
+            76..78 if setup.is_disturbed => pick(rng, &[Step::KillRelay, Step::RestartRelay, Step::FreezeRelay]),
             _ => Step::Wait { ms: pick(rng, &[20, 60, 250]) },
         }
     }

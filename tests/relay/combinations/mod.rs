@@ -16,15 +16,16 @@ use outboxd_test_support::stage::Stage;
 use self::draw::Scenario;
 use self::world::World;
 
+fn run_scenario(stage: Stage, seed: u64, scenario: &Scenario) {
+    println!("seed {seed}: {:?}", scenario.setup);
+    let mut world = World::start(stage, &scenario.setup);
+    scenario.steps.iter().for_each(|step| world.perform(step));
+    let findings = world.finish().err().into_iter().chain(check::findings(&world)).collect::<Vec<_>>();
+    assert!(findings.is_empty(), "seed {seed}: {findings:#?}\n{:?}\n{}", scenario.setup, world.describe());
+}
+
 fn run(stage: fn() -> Stage, quick_seeds: [u64; 2]) {
-    let run_seed = |seed, disturbs| {
-        let scenario = Scenario::draw(seed, disturbs);
-        println!("seed {seed}: {:?}", scenario.setup);
-        let mut world = World::start(stage(), &scenario.setup);
-        scenario.steps.iter().for_each(|step| world.perform(step));
-        let findings = world.finish().err().into_iter().chain(check::findings(&world)).collect::<Vec<_>>();
-        assert!(findings.is_empty(), "seed {seed}: {findings:#?}\n{:?}\n{}", scenario.setup, world.describe());
-    };
+    let run_seed = |seed, disturbs| run_scenario(stage(), seed, &Scenario::draw(seed, disturbs));
     let Some(minutes) = setting::<u64>("OUTBOXD_COMBINATIONS_MINUTES") else {
         return quick_seeds.into_iter().for_each(|seed| run_seed(seed, false));
     };
@@ -46,6 +47,13 @@ fn the_guarantees_hold_on_sqlite() {
 #[ignore = "needs PostgreSQL"]
 fn the_guarantees_hold_on_postgres() {
     run(Stage::postgres, [3, 4]);
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn recipients_get_their_types_in_order_while_three_relays_are_killed_and_restarted() {
+    let seed = setting("OUTBOXD_COMBINATIONS_SEED").unwrap_or(7);
+    run_scenario(Stage::postgres(), seed, &Scenario::of_event_types(seed));
 }
 
 #[test]

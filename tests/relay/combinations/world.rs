@@ -1,6 +1,7 @@
 //! Performs the operations on an outbox with running relays, and remembers what producers and operators were told.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -15,7 +16,7 @@ use sqlx::Connection;
 use tokio::runtime::Runtime;
 use uuid::Uuid;
 
-use super::draw::{Handler, Order, Plugin, Setup, Step};
+use super::draw::{Handler, Order, Plugin, Setup, Step, type_of, types_of_endpoint};
 
 const BATCHES: &str = "import { jsonOf, post, setting } from 'outboxd';
 export function handleBatch(messages) {
@@ -74,6 +75,9 @@ pub struct World {
     pub events: Vec<Event>,
     /// When an operator started to send finished messages again, and whether delivered ones were among them.
     pub resends: Vec<(Instant, bool)>,
+    /// When each redrive ran.
+    pub redrives: Vec<Range<Instant>>,
+    pub has_frozen: bool,
     pub has_purged: bool,
     pub has_had_canary: bool,
     endpoints: BTreeMap<String, String>,
@@ -111,6 +115,8 @@ impl World {
             setup: setup.clone(),
             events: Vec::new(),
             resends: Vec::new(),
+            redrives: Vec::new(),
+            has_frozen: false,
             has_purged: false,
             has_had_canary: false,
             endpoints: BTreeMap::new(),
@@ -175,15 +181,23 @@ impl World {
         let (verb, pattern) = (if plugin.subscribes { "subscribe" } else { "topics" }, self.setup.pattern);
         let rollout = if canary { "rollout = { canary = 0.5, calls = 5 }" } else { "" };
         let version = format!("limits.deadline = \"{}ms\"", 10_000 + self.versions);
+        let options = [
+            self.setup.has_types.then(|| "event_type = \"{header.type}\"\n".into()),
+            plugin.types.map(|types| format!("subscribe_types = {types:?}\n")),
+            plugin.at_most_once.then(|| "retry.at_most_once = true\n".into()),
+        ];
+        let options = String::from_iter(options.into_iter().flatten());
         self.write(
             &format!("{}.toml", plugin.name),
-            &format!("{verb} = [{pattern:?}]\n{handler}{order}\n{rollout}\n{version}\n"),
+            &format!("{verb} = [{pattern:?}]\n{handler}{order}\n{rollout}\n{version}\n{options}"),
         );
         source.into_iter().for_each(|source| self.write(&format!("{}.js", plugin.name), source));
     }
 
     fn add_endpoint(&mut self, recipient: String) {
-        let (url, topics) = (self.receiver.url(&format!("/{recipient}")), vec![self.setup.pattern.into()]);
+        let url = self.receiver.url(&format!("/{recipient}"));
+        let patterns = if self.setup.has_types { types_of_endpoint(&recipient) } else { &[self.setup.pattern] };
+        let topics = patterns.iter().map(|pattern| pattern.to_string()).collect();
         let new =
             NewEndpoint { tenant: "acme".into(), url, topics, headers: BTreeMap::new(), secret: new_endpoint_secret() };
         self.endpoints.insert(recipient, self.runtime.block_on(self.store.admin.add_endpoint(&new)).unwrap());
@@ -230,7 +244,11 @@ impl World {
                 let (_, in_flight) = self.transact(&Write::CancelId(id));
                 self.withdraw(false, in_flight > 0, |_, event| event.id == Some(id));
             }
-            Step::Redrive => self.resend(false, &["redrive", "--all"]),
+            Step::Redrive => {
+                let started = Instant::now();
+                self.resend(false, &["redrive", "--all"]);
+                self.redrives.push(started..Instant::now());
+            }
             Step::Replay { recipient, missed } => self.replay(recipient, *missed),
             Step::TogglePause { plugin } => {
                 let paused = match &self.setup.plugins[*plugin] {
@@ -260,7 +278,12 @@ impl World {
                 self.relays.remove(0).kill();
                 self.relays.push(self.stage.relay());
             }
+            Step::RestartRelay => {
+                self.relays.remove(0).terminate();
+                self.relays.push(self.stage.relay());
+            }
             Step::FreezeRelay => {
+                self.has_frozen = true;
                 self.relays[0].signal(outboxd_test_support::process::SIGSTOP);
                 sleep(LEASE + LEASE / 4);
                 self.relays[0].signal(outboxd_test_support::process::SIGCONT);
@@ -280,8 +303,9 @@ impl World {
         };
         adjust(&mut event);
         let payload = json!({ "event": self.events.len(), "poison": event.is_poison });
+        let event_type = type_of(self.events.len());
         self.events.push(event);
-        NewMessage::new(self.setup.topic, &payload).key(key).header("tenant", "acme")
+        NewMessage::new(self.setup.topic, &payload).key(key).header("tenant", "acme").header("type", event_type)
     }
 
     fn publish(&mut self, write: Write) {
@@ -345,8 +369,10 @@ impl World {
             });
             let failed = Vec::from_iter(failed.map(|row| row.summary.id));
             if !failed.is_empty() {
-                self.resends.push((Instant::now(), false));
+                let started = Instant::now();
+                self.resends.push((started, false));
                 self.stage.outboxd(&Vec::from_iter(["redrive"].into_iter().chain(failed.iter().map(String::as_str))));
+                self.redrives.push(started..Instant::now());
             }
             let waiting = format!(
                 "select count(*) from outbox where topic not in ('ticks', 'shop/{}') and state <> 'delivered'

@@ -1,9 +1,11 @@
 //! Parses `event_type` and `subscribe_types`.
 
+use std::collections::BTreeMap;
+
 use outboxd_base::toml_reader::Reader;
 use outboxd_core::{EventTypes, TenantSource};
 
-use super::{Manifest, topics};
+use super::topics;
 
 pub(super) fn read(reader: &Reader) -> Option<EventTypes> {
     let wanted = reader.strings("subscribe_types");
@@ -22,14 +24,14 @@ pub(super) fn read(reader: &Reader) -> Option<EventTypes> {
 }
 
 /// Makes the built-in plugins show the type, in the formats that have one.
-pub(super) fn add_setting(manifest: &mut Manifest, reader: &Reader, types: &EventTypes) {
-    let format = manifest.settings.get("format").map_or("", String::as_str);
+pub(super) fn add_setting(settings: &mut BTreeMap<String, String>, reader: &Reader, types: &EventTypes) {
+    let format = settings.get("format").map_or("", String::as_str);
     let has_type = match reader.string("component").as_deref() {
         Some("builtin:webhook") => format == "standard",
         Some("builtin:broker") => format.starts_with("cloudevents"),
         _ => false,
     };
     if has_type {
-        manifest.settings.entry("type".into()).or_insert_with(|| format!("{{header.{}}}", types.header));
+        settings.entry("type".into()).or_insert_with(|| format!("{{header.{}}}", types.header));
     }
 }

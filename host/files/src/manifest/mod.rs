@@ -175,7 +175,7 @@ impl Manifest {
         batch::add(reader, &mut manifest);
         endpoints::complete(&mut manifest, reader, stem, ceiling);
         if let Some(types) = &extras.event_types {
-            event_types::add_setting(&mut manifest, reader, types);
+            event_types::add_setting(&mut manifest.settings, reader, types);
         }
         if extras.at_most_once {
             at_most_once::check(&manifest, reader);

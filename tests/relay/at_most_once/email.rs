@@ -4,22 +4,28 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
-use outboxd_test_support::stage::Stage;
+use outboxd_test_support::stage::{PATIENCE, Stage};
+use outboxd_test_support::wait_for;
 use serde_json::json;
 
-use super::{AT_MOST_ONCE, assert_end, wait_until_finished, write};
+use super::{AT_MOST_ONCE, assert_end, count, wait_until_finished, write};
 
 /// The recipients that the server was asked for, and those whose email it has kept.
 #[derive(Default)]
 struct Mailboxes {
     asked: Vec<String>,
     kept: Vec<String>,
+    /// The server refuses new connections, from the email to `crash` until a test resets this.
+    is_down: bool,
 }
 
 fn serve(mut stream: &TcpStream, mailboxes: &Mutex<Mailboxes>) -> std::io::Result<()> {
     let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
     let mut recipient = String::new();
     let mut fault = String::new();
+    if mailboxes.lock().unwrap().is_down {
+        return stream.write_all(b"554 no service\r\n");
+    }
     stream.write_all(b"220 ready\r\n")?;
     while let Some(line) = lines.next() {
         let is_recipient = line.starts_with("RCPT");
@@ -41,6 +47,11 @@ fn serve(mut stream: &TcpStream, mailboxes: &Mutex<Mailboxes>) -> std::io::Resul
             "unknown" if is_recipient => "550 5.1.1 No such user",
             "deferred" if is_content => "451 4.3.0 Try again later",
             "cut" | "cut-twice" if is_content => break,
+            "crash" if is_content => {
+                mailboxes.lock().unwrap().is_down = true;
+                wait_for(PATIENCE, || !mailboxes.lock().unwrap().is_down);
+                break;
+            }
             _ => "250 ok",
         };
         write!(stream, "{reply}\r\n")?;
@@ -67,6 +78,14 @@ fn mail_server(stage: &Stage) -> Arc<Mutex<Mailboxes>> {
     mailboxes
 }
 
+fn publish(stage: &Stage, topic: &str, name: &str) -> String {
+    let email = json!({ "to": format!("{name}@a.test"), "subject": "Your order", "text": "It has shipped." });
+    stage.publish_lines_of_key(topic, name, &[email.to_string()]).remove(0)
+}
+
+const BUILT_IN: &str =
+    "component = 'builtin:smtp'\ntopics = ['email']\nsettings = { broker = 'mail', from = 'shop@a.test' }\n";
+const GRANTED: &str = "retry.max_attempts = 999\ngrants.brokers.mail = ['shop@a.test']\n";
 const HANDLER: &str = "import * as o from 'outboxd';
 export function handle(message) {
   const send = () => o.sendToBroker('mail', 'shop@a.test', o.jsonOf(message));
@@ -81,10 +100,8 @@ export function handle(message) {
 fn an_email_is_retried_only_if_the_server_cannot_have_kept_it() {
     let stage = Stage::any();
     let mailboxes = mail_server(&stage);
-    let granted = format!("{AT_MOST_ONCE}retry.max_attempts = 20\ngrants.brokers.mail = ['shop@a.test']\n");
-    let settings = "settings = { broker = 'mail', from = 'shop@a.test' }";
-    write(&stage, "email.toml", &format!("component = 'builtin:smtp'\ntopics = ['email']\n{granted}{settings}"));
-    write(&stage, "handler.toml", &format!("topics = ['handler']\n{granted}"));
+    write(&stage, "email.toml", &format!("{BUILT_IN}{GRANTED}{AT_MOST_ONCE}"));
+    write(&stage, "handler.toml", &format!("topics = ['handler']\n{GRANTED}{AT_MOST_ONCE}"));
     write(&stage, "handler.js", HANDLER);
     let cases = [
         ("email", "ada", "delivered", 1),
@@ -97,10 +114,7 @@ fn an_email_is_retried_only_if_the_server_cannot_have_kept_it() {
         ("handler", "accepted", "in doubt: the email to accepted@a.test was accepted", 1),
         ("handler", "saved", "delivered", 1),
     ];
-    let ids = cases.map(|(topic, name, ..)| {
-        let email = json!({ "to": format!("{name}@a.test"), "subject": "Your order", "text": "It has shipped." });
-        stage.publish_lines_of_key(topic, name, &[email.to_string()]).remove(0)
-    });
+    let ids = cases.map(|(topic, name, ..)| publish(&stage, topic, name));
 
     let _relay = stage.relay();
     wait_until_finished(&stage);
@@ -109,4 +123,24 @@ fn an_email_is_retried_only_if_the_server_cannot_have_kept_it() {
         assert_end(&stage, &id, expected);
         assert_eq!(mailboxes.lock().unwrap().kept.iter().filter(|kept| *kept == name).count(), emails, "{name}");
     }
+}
+
+/// Clients of other brokers resend by themselves once their whole session is lost.
+#[test]
+fn an_unconfirmed_email_is_not_resent_when_its_server_comes_back() {
+    let stage = Stage::any();
+    let mailboxes = mail_server(&stage);
+    write(&stage, "email.toml", &format!("{BUILT_IN}{GRANTED}{AT_MOST_ONCE}"));
+    let unconfirmed = publish(&stage, "email", "crash");
+    let _relay = stage.relay();
+    assert!(wait_for(PATIENCE, || mailboxes.lock().unwrap().is_down));
+    let refused = publish(&stage, "email", "ada");
+    assert!(wait_for(PATIENCE, || count(&stage, "last_error like '%no service%'") == 1));
+
+    mailboxes.lock().unwrap().is_down = false;
+    wait_until_finished(&stage);
+
+    assert_eq!(mailboxes.lock().unwrap().kept, ["crash", "ada"]);
+    assert_end(&stage, &unconfirmed, "in doubt: the email to crash@a.test may have arrived");
+    assert_end(&stage, &refused, "delivered");
 }

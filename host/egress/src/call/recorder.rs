@@ -12,7 +12,7 @@ use outboxd_core::{Claim, MessageId};
 use super::budget::CallEgress;
 use super::idempotency::SentKeys;
 use super::request_record::{Position, Record, header_texts, split_origin};
-use super::send_record::SendRecord;
+use super::send_record::{SendRecord, owner_of};
 
 /// The most exchanges of a call. Each of its messages adds one.
 const EXCHANGES_MAX: usize = 100;
@@ -121,7 +121,8 @@ impl CallEgress {
                 self.redactor.watch_header(&name.to_ascii_lowercase(), value.as_bytes());
             }
         }
-        let record = Arc::new(SendRecord::new(broker, message, self.payload(), is_email, self.records_in_full()));
+        let payload = self.payload_in_batch(message).unwrap_or_else(|| self.payload());
+        let record = Arc::new(SendRecord::new(broker, message, payload, is_email, self.records_in_full()));
         self.add_entry(Entry::Send(record.clone()));
         record
     }
@@ -183,6 +184,13 @@ impl CallEgress {
     /// The payload that a body may equal.
     fn payload(&self) -> &[u8] {
         self.only_claim().map_or(&[], |claim| claim.message.payload.as_bytes())
+    }
+
+    /// Returns the payload of the message that a send names. A relay sorts a batch by ID.
+    fn payload_in_batch(&self, send: &Outgoing) -> Option<&[u8]> {
+        let batch = self.batch.get()?;
+        let index = batch.binary_search_by_key(&owner_of(send)?, |claim| claim.message.shown_id()).ok()?;
+        Some(batch[index].message.payload.as_bytes())
     }
 
     fn only_claim(&self) -> Option<&Arc<Claim>> {

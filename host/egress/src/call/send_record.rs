@@ -26,13 +26,12 @@ pub(crate) struct SendRecord {
 
 impl SendRecord {
     pub(super) fn new(broker: &str, message: &Outgoing, payload: &[u8], is_email: bool, is_full: bool) -> SendRecord {
-        const UUID_BYTES: usize = 36;
         let recipients = is_email.then(|| recipients(message.body())).flatten();
         SendRecord {
             broker: broker.into(),
             to: recipients
                 .map_or_else(|| message.destination.clone(), |to| format!("{to} (from {})", message.destination)),
-            owner: message.id.get(..UUID_BYTES).and_then(|id| id.parse().ok()).map(MessageId),
+            owner: owner_of(message),
             checksum: (message.body() != payload)
                 .then(|| {
                     kept(message, payload).public_checksum(payload, |text| outboxd_base::redact::text(text) == text)
@@ -70,6 +69,11 @@ impl SendRecord {
             ..Exchange::default()
         }
     }
+}
+
+pub(super) fn owner_of(message: &Outgoing) -> Option<MessageId> {
+    const UUID_BYTES: usize = 36;
+    message.id.get(..UUID_BYTES)?.parse().ok().map(MessageId)
 }
 
 fn kept(message: &Outgoing, payload: &[u8]) -> KeptBody {

@@ -63,7 +63,8 @@ of_key as (
         array_agg(t.id) as ids,
         coalesce(array_agg(t.id) filter (where t.frees), '{}') as ended,
         max(t.rest_ms) as rest_ms,
-        (array_agg(t.cause order by t.rest_ms desc))[1] as rest_cause,
+        -- The cause of the longest pause. An aggregate with `order by` would start a sort for every key.
+        (max(array[lpad(t.rest_ms::text, 20, '0'), t.cause]) filter (where t.rest_ms > 0))[2] as rest_cause,
         case when min(t.failures) = 0 then 0 else max(t.failures) end as failed,
         array_agg(t.id) filter (where t.frees and t.in_order) as in_order
     from settled as t

@@ -91,6 +91,27 @@ fn a_batch_has_one_message_of_each_ordered_key() {
 }
 
 #[test]
+fn backlogs_of_ordered_keys_arrive_in_order_and_in_large_batches() {
+    let stage = Stage::any();
+    let receiver = Receiver::start();
+    install(&stage, &receiver, "ordered = true\nbatch = { count = 100, wait = \"1s\" }");
+    let payloads = Vec::from_iter((0..20).map(|n| json!({ "n": n }).to_string()));
+    for key in 0..20 {
+        stage.publish_lines_of_key("rows", &format!("k{key}"), &payloads);
+    }
+    let _relay = stage.relay();
+
+    stage.wait_until_delivered(400);
+
+    let rows: Vec<Value> = receiver.received().iter().flat_map(rows).collect();
+    for key in 0..20 {
+        let of_key = rows.iter().filter(|row| row["key"] == format!("k{key}")).map(|row| row["n"].as_u64().unwrap());
+        assert_eq!(Vec::from_iter(of_key), Vec::from_iter(0..20));
+    }
+    assert!(receiver.count() <= 100, "{:?}", sizes(&receiver));
+}
+
+#[test]
 fn a_message_that_breaks_its_batch_dies_alone_and_does_not_park_the_plugin() {
     let (stage, receiver) = (Stage::sqlite(), Receiver::start());
     let limits = "limits = { cpu = \"200ms\", deadline = \"3s\" }\nretry.max_attempts = 1";

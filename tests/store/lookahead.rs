@@ -10,7 +10,10 @@ use crate::backend::{LAPSES_MAX, LEASE, TOPIC, TestStore, on_every_database, on_
 use crate::keys::BLOCK;
 use crate::large::numbers;
 
-on_every_database! { a_lone_message_overtakes_the_backlogs_of_other_keys }
+on_every_database! {
+    a_lone_message_overtakes_the_backlogs_of_other_keys
+    a_busy_relay_finds_a_lone_message_behind_keys_whose_heads_are_in_flight
+}
 
 mod locks {
     use super::*;
@@ -65,6 +68,21 @@ async fn a_lone_message_overtakes_the_backlogs_of_other_keys(store: TestStore) {
 
             assert!(first < first_max, "{order:?}: it waited for {first} messages, with {messages_behind} behind it");
         }
+    }
+}
+
+/// Settles claim the next messages of those keys, so the relay's own claims find none of them.
+async fn a_busy_relay_finds_a_lone_message_behind_keys_whose_heads_are_in_flight(store: TestStore) {
+    store.fill_keys("busy", 25, 3000).await;
+    let lanes = [Lane { idle: 0, ..Lane::new(TOPIC, 100, BLOCK) }];
+    let claim = async || store.outbox.claim(&lanes, LEASE, LAPSES_MAX).await.unwrap().claims;
+    assert_eq!(claim().await.len(), 25);
+    store.publish_keyed(&["lone"]).await;
+
+    let deadline = Instant::now() + PATIENCE;
+    while !claim().await.iter().any(|claim| claim.message.key.as_deref() == Some("lone")) {
+        assert!(Instant::now() < deadline, "the lone message is never claimed");
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 

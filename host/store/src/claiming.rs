@@ -90,7 +90,9 @@ pub(crate) async fn claim(store: &impl Claims, lanes: &[Lane], terms: ClaimTerms
     let found = |lane: &Lane| found.get(&lane.topic).copied().unwrap_or(0);
     if !by_key.is_empty() {
         let mut lookahead = state.lookahead.lock();
-        lookahead.has_backlog = by_key.iter().any(|lane| found(lane) >= lane.slots || (more && found(lane) == 0));
+        let has_backlog =
+            |lane: &&Lane| found(lane) >= lane.slots || (more && found(lane) == 0) || is_busy_in_order(lane);
+        lookahead.has_backlog = by_key.iter().any(has_backlog);
         lookahead.is_idle = claims.is_empty();
     }
     // Such a topic is due, but nothing in its oldest window can start.
@@ -128,7 +130,8 @@ async fn claim_oldest(
     let by_key = lanes.iter().filter(|lane| is_by_key(lane));
     let (idle, busy): (Vec<Lane>, Vec<Lane>) = by_key.cloned().partition(|lane| found(lane) < lane.idle);
     let is_short = |lane: &&Lane| matches!(lane.order, Order::Limited { .. }) && found(lane) < lane.slots;
-    let expects_keys = found_keys.load(Relaxed) && busy.iter().any(|lane| found(lane) < lane.slots);
+    let expects_keys = (found_keys.load(Relaxed) && busy.iter().any(|lane| found(lane) < lane.slots))
+        || busy.iter().any(|lane| is_busy_in_order(lane) && found(lane) == 0);
     let (asked, mode) = if !idle.is_empty() {
         (idle, ArrangeMode::Idle)
     } else if expects_keys || (!busy.is_empty() && unarranged.fetch_add(1, Relaxed) >= ARRANGE_EVERY) {
@@ -177,6 +180,11 @@ fn found(claims: &[Taken]) -> HashMap<Arc<str>, u32> {
         *found.entry(claim.message.topic.clone()).or_default() += 1;
     }
     found
+}
+
+/// Settles claim the next messages of such a lane, so its claims find little however long its backlog is.
+fn is_busy_in_order(lane: &Lane) -> bool {
+    matches!(lane.order, Order::ByKey { .. }) && lane.idle == 0
 }
 
 fn is_by_key(lane: &Lane) -> bool {

@@ -186,9 +186,10 @@ impl KeyRow {
 }
 
 /// Returns how many due messages of a topic one statement reads. Each costs a key lookup, and those that can start
-/// usually come first.
+/// usually come first. A busy relay leaves the others among them, so it needs a larger window to fill a large claim.
 pub(crate) fn window(lanes: &[Lane], mode: ArrangeMode) -> i64 {
-    if mode == ArrangeMode::Ended { 0 } else { (8 * slots_max(lanes)).clamp(200, 500) }
+    let rows_max = if lanes.iter().all(|lane| lane.idle == 0) { slots_max(lanes).clamp(500, 2000) } else { 500 };
+    if mode == ArrangeMode::Ended { 0 } else { (8 * slots_max(lanes)).clamp(200, rows_max) }
 }
 
 /// Free keys of a topic that one statement reads: enough for a few claims.

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use outboxd_base::plugins::Bottleneck;
 use outboxd_core::concurrency::Restraint;
 
+use super::batches::BatchLoad;
 use super::calls::Capacity;
 use super::message::{Finished, OutboxId, Slot};
 use super::plugin::PluginAccount;
@@ -173,7 +174,11 @@ fn plugin_room<M>(plugin: &mut PluginAccount<M>, free: Room, reach: Reach, now: 
     let slots = plugin.slots();
     let room = match plugin.batch_load() {
         Some(_) if plugin.limits.batch.is_none() => Room::default(),
-        Some(load) => Room { idle: load.room(free.idle), prefetch: 0 },
+        Some(load) => {
+            // The messages of fast batches may wait for a call, like those that are prefetched.
+            let calls_in_flight = if plugin.fast_batch_claim(now).is_some() { 0 } else { load.calls_in_flight };
+            Room { idle: BatchLoad { calls_in_flight, ..load }.room(free.idle), prefetch: 0 }
+        }
         None => {
             let idle = slots.saturating_sub(plugin.messages()).min(free.idle);
             let prefetch_max = plugin.prefetch_max(now);

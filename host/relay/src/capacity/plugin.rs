@@ -125,9 +125,19 @@ impl<M> PluginAccount<M> {
         Some(self.batch?.load(self.slots(), self.batch_calls, self.messages()))
     }
 
-    /// Returns how many messages may queue. Under a rate limit, they would only wait.
+    /// Returns how many messages may queue. Under a rate limit they would only wait, and a crash would put those of
+    /// `at_most_once` in doubt.
     pub fn prefetch_max(&mut self, now: Instant) -> usize {
-        if self.limits.batch.is_some() || self.bucket.is_some() { 0 } else { self.prefetch.ahead(self.slots(), now) }
+        let may_prefetch = self.limits.batch.is_none() && self.bucket.is_none() && !self.limits.at_most_once;
+        if may_prefetch { self.prefetch.ahead(self.slots(), now) } else { 0 }
+    }
+
+    /// Returns the size of a claim if its batches deliver as fast as a plugin that prefetches. Holding a backlog, to find more keys
+    /// behind it, would then only slow them down.
+    pub fn fast_batch_claim(&mut self, now: Instant) -> Option<usize> {
+        let load = self.batch_load().filter(|_| self.limits.shared.is_none())?;
+        let finished = self.prefetch.ahead(CONCURRENCY_START, now);
+        (finished > 0).then_some(load.per_call.max(4 * finished))
     }
 
     /// Returns whether there is room for a full-sized claim. Otherwise each finished call would cause a claim of one.

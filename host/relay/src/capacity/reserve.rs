@@ -15,6 +15,7 @@ use super::calls::{Capacity, earlier};
 use super::message::OutboxId;
 use super::prefetch::AHEAD_MAX;
 use super::retries::ClaimShare;
+use super::successors::DRAINED_FOR;
 
 /// A plugin's due topics in one outbox, oldest due first.
 pub struct Demand {
@@ -29,7 +30,7 @@ pub struct Plan {
     pub grants: Vec<Grant>,
     /// Whether it takes more of a plugin's messages than can run at once.
     pub prefetches: bool,
-    /// When a rate limit next lets a plugin claim.
+    /// When a rate limit next lets a plugin claim, or a search that was left out is due.
     pub allowed_at: Option<Instant>,
     /// Whether a plugin with due messages has a shared limit that works, and whether one waits for it.
     pub has_shared_limit: bool,
@@ -47,7 +48,7 @@ pub struct Grant {
     /// Its due topics, oldest due first. There may be more of them than slots.
     pub topics: Vec<(Arc<str>, Order)>,
     pub slots: usize,
-    /// How many of the slots can start immediately.
+    /// How many of the slots can start immediately, and are worth a search for further keys.
     pub idle: usize,
     pub retries: ClaimShare,
 }
@@ -94,7 +95,7 @@ impl<M> Capacity<M> {
 
         let mut plan = Plan::default();
         for (_, Demand { plugin: name, topics, .. }) in due {
-            let (room, bottleneck) = self.room(&Request { outbox, plugin: &name, calls_max, reach, now });
+            let (mut room, bottleneck) = self.room(&Request { outbox, plugin: &name, calls_max, reach, now });
             let Some(plugin) = self.plugins.get_mut(&name) else { continue };
             let is_refused = room.all() == 0;
             if let Some((limit, shared)) =
@@ -139,6 +140,11 @@ impl<M> Capacity<M> {
             let messages = plugin.messages();
             calls_max = calls_max.saturating_sub(plugin.calls_for(messages + room.idle) - plugin.calls_for(messages));
             plan.prefetches |= room.prefetch > 0 || room.idle > plugin.slots();
+            if let Some(most) = plugin.fast_batch_claim(now) {
+                room = Room { idle: 0, prefetch: room.all().min(most) };
+                // The next claim has to end while settles may still claim successors.
+                plan.allowed_at = earlier(plan.allowed_at, Some(now + DRAINED_FOR / 2));
+            }
             let retries = plugin.reserve(outbox, room.all(), now);
             plan.grants.push(Grant { plugin: name, topics, slots: room.all(), idle: room.idle, retries });
         }

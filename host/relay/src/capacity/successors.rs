@@ -3,6 +3,7 @@
 //! That must not keep any other message waiting. So it is allowed only shortly after a claim has found fewer messages than the
 //! plugin had room for. Whatever else the loop checks before a claim is therefore checked several times a second.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::accounts::{Reach, Request};
@@ -11,7 +12,7 @@ use super::message::OutboxId;
 use super::plugin::PluginAccount;
 
 /// How long after such a claim a settle may claim successors.
-const DRAINED_FOR: Duration = Duration::from_millis(250);
+pub(super) const DRAINED_FOR: Duration = Duration::from_millis(250);
 
 impl<M> PluginAccount<M> {
     /// Returns whether successors would pass no message that waits for this plugin.
@@ -25,10 +26,10 @@ impl<M> PluginAccount<M> {
 }
 
 impl<M> Capacity<M> {
-    /// Ends the reservation of a claim whose messages are queued, and notes the plugins that it has drained.
-    pub fn end_claim(&mut self, outbox: OutboxId, now: Instant) {
-        for plugin in self.plugins.values_mut().filter(|plugin| plugin.outboxes.of(outbox).reserved > 0) {
-            plugin.outboxes.change(outbox, |account| account.drained_at = Some(now));
+    /// Ends the reservation of a claim whose messages are queued. It has found fewer than it could take for the `drained` plugins.
+    pub fn end_claim(&mut self, outbox: OutboxId, drained: &[Arc<str>], now: Instant) {
+        for name in drained {
+            self.running_plugin(name).outboxes.change(outbox, |account| account.drained_at = Some(now));
         }
         self.end_reservation(outbox, now);
     }

@@ -86,7 +86,7 @@ fn a_call_whose_settle_claims_a_successor_wakes_the_outbox_only_if_others_may_wa
         let demand = Demand { plugin: "shop".into(), limits: relay.limits.clone(), topics };
         relay.capacity.reserve(0, None, vec![demand], usize::MAX, Reach::Prefetch, relay.now);
         relay.add("shop", 1, is_retry);
-        relay.capacity.end_claim(0, relay.now);
+        relay.capacity.end_claim(0, &["shop".into()], relay.now);
         meanwhile(&mut relay);
         relay.running.swap(0, 1);
         relay.running[0].slot.facts.may_have_successor = true;
@@ -148,6 +148,33 @@ fn nothing_is_claimed_for_batch_calls_that_have_started() {
 
     assert_eq!(claimable, [500, 0]);
     assert_eq!((relay.claimable("rows"), relay.capacity.to_wake.pop()), (500, Some(0)));
+}
+
+#[test]
+fn the_results_of_a_batch_may_claim_as_many_successors_as_its_free_calls_take() {
+    let mut relay = Relay::new(64, 1, 2);
+    relay.limits.batch = Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO });
+    relay.add("rows", 500, false);
+    relay.capacity.end_claim(0, &["rows".into()], relay.now);
+
+    let admits = [500, 501].map(|count| relay.capacity.admits_successors(0, "rows", count, relay.now));
+
+    assert_eq!(admits, [true, false]);
+}
+
+#[test]
+fn fast_batches_put_off_the_search_for_further_keys() {
+    let after = |finished: usize| {
+        let mut relay = Relay::new(64, 1, 2);
+        relay.limits.batch = Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO });
+        relay.add("rows", finished, false);
+        (0..finished).for_each(|_| relay.finish(Finished::Called(CallEnd::Success)));
+        relay.now += 50 * MS;
+        let plan = relay.plan("rows", Reach::Prefetch);
+        (plan.grants[0].idle, plan.allowed_at.map(|at| at - relay.now))
+    };
+
+    assert_eq!([after(500), after(10)], [(0, Some(125 * MS)), (1000, None)]);
 }
 
 #[test]

@@ -31,7 +31,7 @@ use super::conclusion::{conclude, report};
 use super::failing_endpoints::{deferred, would_be_sent};
 use super::leases::{FinalLease, HeldLease, Leases};
 use super::publishing::{FollowUpBuffer, Publishing, dead_letter_events};
-use super::results::{FLUSH_AT, FLUSH_AT_KEYED, FLUSH_IMMEDIATELY, Results};
+use super::results::{FLUSH_AT, FLUSH_AT_KEYED, FLUSH_IMMEDIATELY, LINGER, Results};
 use super::slots::{OutboxSlots, Worker};
 use super::waker::Waker;
 use crate::capacity::Finished;
@@ -311,7 +311,8 @@ impl Attempts {
         let slot = Slot::Buffer { _permit: buffer_slot };
         let holds = Holds { give_up_at: until + self.settle_grace, slot, _suspect_permit: suspect_permit, publishing };
         let flush_at = self.flush_at(claim.order, worker);
-        let siblings = returning.as_ref().map(|returning| returning.task_tracker().clone());
+        // A quick batch may split, so that one part is delivered while the other's results are written.
+        let siblings = returning.as_ref().filter(|_| took >= LINGER).map(|returning| returning.task_tracker().clone());
         self.results.submit(PendingResult { settlement, note, holds, flush_at, siblings });
     }
 

@@ -106,7 +106,7 @@ impl Batch {
         let mut by_expiry = self.grouped(|_, _, holds| now >= holds.give_up_at);
         for Settlement { id, .. } in by_expiry.remove(&true).into_iter().flat_map(|expired| expired.settlements) {
             metrics::counter!("outboxd_settles_unknown_total").increment(1);
-            warn!(message.id = %id, "the result of message {id} could not be saved before its lease expired; it will be delivered again");
+            warn!(message.id = %id, "the result of message {id} could not be saved before its lease expired; it will be claimed again");
         }
         by_expiry.remove(&false).unwrap_or(empty)
     }

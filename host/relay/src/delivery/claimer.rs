@@ -47,12 +47,13 @@ struct Taken {
 }
 
 impl Claimer {
+    /// Also returns the plugins whose slots it could not fill.
     pub async fn claim(
         &mut self,
         store: &dyn DeliveryStore,
         grants: &[Grant],
         terms: ClaimTerms,
-    ) -> Result<Claimed, StoreError> {
+    ) -> Result<(Claimed, Vec<Arc<str>>), StoreError> {
         let mut shares: Vec<(&Grant, RetryShare)> = grants.iter().map(|one| (one, self.share(one))).collect();
         let mut taken = Taken::default();
         let oldest = shares.iter().flat_map(|(grant, share)| grant.lanes(&grant.topics, share.contended, 0));
@@ -73,7 +74,9 @@ impl Claimer {
             taken.lanes(grant, share.spare.saturating_sub(before), grant.topics.iter())
         });
         taken.take(store, spare.collect(), terms).await?;
-        Ok(taken.claimed)
+        let drained = grants.iter().filter(|grant| taken.count(grant) < grant.slots);
+        let drained = drained.map(|grant| grant.plugin.clone()).collect();
+        Ok((taken.claimed, drained))
     }
 
     /// One statement is enough if retries are unlikely, or a plugin soon gets through them.

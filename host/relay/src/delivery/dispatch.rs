@@ -26,12 +26,12 @@ use crate::capacity::{Facts, Finished, Released};
 impl Attempts {
     /// Starts an attempt for each claim. At most one crash suspect starts, and only after the other suspects have been
     /// released.
-    pub async fn start(self: &Arc<Self>, claims: Vec<(Claim, Previous)>, requested_at: Instant) {
+    pub async fn start(self: &Arc<Self>, claims: Vec<(Claim, Previous)>, drained: &[Arc<str>], requested_at: Instant) {
         let claims = claims.into_iter().filter(|(claim, _)| !self.leases.adopt(claim, requested_at));
         let (mut suspects, others): (Vec<_>, Vec<_>) =
             claims.partition(|(claim, _)| claim.lapses.saturating_add(1) == self.max_lapses);
         self.enqueue_claims(others, requested_at);
-        self.slots.all.with(|capacity, now| capacity.end_claim(self.slots.id, now));
+        self.slots.all.with(|capacity, now| capacity.end_claim(self.slots.id, drained, now));
         if suspects.is_empty() {
             return;
         }

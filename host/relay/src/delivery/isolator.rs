@@ -174,7 +174,7 @@ fn refused(mut result: Batch, error: &str) -> Option<Batch> {
         return Some(result);
     }
     metrics::counter!("outboxd_settles_unknown_total").increment(1);
-    warn!(message.id = %id, "the database rejected the result of message {id}, so it will be delivered again: {error}");
+    warn!(message.id = %id, "the database rejected the result of message {id}, so its lease will expire: {error}");
     None
 }
 

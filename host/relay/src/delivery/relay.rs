@@ -370,7 +370,7 @@ impl Relay {
         let terms = ClaimTerms { lease: self.settings.lease, lapses_max: claim_request.lapses_max, pick };
         let mut claim = pin!(claimer.claim(&*self.store, &claim_request.grants, terms));
         // Only the reservation times out. The claim runs to its end.
-        let claimed = match timeout((*took * 3).clamp(RESERVED_FOR.0, RESERVED_FOR.1), &mut claim).await {
+        let (claimed, drained) = match timeout((*took * 3).clamp(RESERVED_FOR.0, RESERVED_FOR.1), &mut claim).await {
             Ok(claimed) => claimed?,
             Err(_elapsed) => {
                 attempts.end_reservation();
@@ -379,7 +379,7 @@ impl Relay {
         };
         *took = requested_at.elapsed();
         planner.claimed(claim_request, &claimed, Instant::now());
-        attempts.start(claimed.claims, requested_at).await;
+        attempts.start(claimed.claims, &drained, requested_at).await;
         Ok(())
     }
 

@@ -38,7 +38,7 @@ pub const FLUSH_IMMEDIATELY: usize = 1;
 
 /// How long a small batch waits for more results. No call is blocked by this, but a crash in that time redelivers its
 /// messages.
-const LINGER: Duration = Duration::from_millis(10);
+pub const LINGER: Duration = Duration::from_millis(10);
 
 /// The sending side, to which workers submit results.
 #[derive(Clone)]
@@ -259,6 +259,7 @@ mod tests {
     use outboxd_core::Settlement;
     use outboxd_store::MemoryStore;
     use tokio::time::Instant;
+    use tokio_util::task::TaskTracker;
 
     use super::*;
     use crate::delivery::batch::{Holds, Slot};
@@ -311,6 +312,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_result_waits_briefly_for_the_others_of_its_batch() {
+        for (others_after, expected) in [(LINGER / 5, LINGER / 5), (LEASE, LINGER)] {
+            let (results, batcher) = results(100);
+            let siblings = TaskTracker::new();
+            siblings.spawn(sleep(others_after));
+            siblings.close();
+            results.submit(PendingResult { siblings: Some(siblings), ..delivered(&results, FLUSH_IMMEDIATELY).await });
+            let begun = Instant::now();
+            tokio::spawn(batcher.run(LEASE, Reports::default(), CancellationToken::new(), |_| None));
+
+            results.wait_until_written().await;
+
+            assert_eq!(begun.elapsed(), expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_stop_writes_the_results_that_wait_for_more() {
         let (results, batcher) = results(100);
         submit(&results, BUSY, FLUSH_AT).await;
@@ -328,11 +346,15 @@ mod tests {
 
     async fn submit(results: &Results, count: usize, flush_at: usize) {
         for _ in 0..count {
-            let settlement = Settlement::of(&claim("a", 0), Transition::Delivered);
-            let give_up_at = Instant::now() + Duration::from_secs(60);
-            let slot = Slot::Buffer { _permit: results.buffer_slot().await };
-            let holds = Holds { give_up_at, slot, _suspect_permit: None, publishing: None };
-            results.submit(PendingResult { settlement, note: None, holds, flush_at, siblings: None });
+            results.submit(delivered(results, flush_at).await);
         }
+    }
+
+    async fn delivered(results: &Results, flush_at: usize) -> PendingResult {
+        let settlement = Settlement::of(&claim("a", 0), Transition::Delivered);
+        let give_up_at = Instant::now() + Duration::from_secs(60);
+        let slot = Slot::Buffer { _permit: results.buffer_slot().await };
+        let holds = Holds { give_up_at, slot, _suspect_permit: None, publishing: None };
+        PendingResult { settlement, note: None, holds, flush_at, siblings: None }
     }
 }

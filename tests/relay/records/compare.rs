@@ -2,6 +2,7 @@
 
 use fastrand::Rng;
 use outboxd_test_support::receiver::Answer;
+use outboxd_test_support::sql::dump;
 use serde_json::json;
 
 use super::secrets::random_value;
@@ -96,6 +97,20 @@ fn a_summary_has_the_headers_that_a_later_request_depends_on() {
     assert_contains(&compare(&stage, &old.replace("total", "sum"), 1), &["0 same, 3 different"]);
     let other_header = old.replace("next ??", "null ??");
     assert_contains(&compare(&stage, &other_header, 1), &["header.if-match` differs in 3 of 3", "page2"]);
+}
+
+#[test]
+fn a_summary_keeps_no_header_with_a_query() {
+    let (stage, target) = (Stage::any(), Receiver::start());
+    target.answer(|_| Answer::status(201).header("location", "/jobs/1?ticket=opensesame"));
+    manifest(&stage, "plugins/billing", &target, MANIFEST);
+    handler(&stage, "plugins/billing", "o.post(url, {}); o.post(url + '/next', {});");
+    stage.publish("orders", "{}");
+
+    run(&stage, "run --once");
+
+    assert_eq!(target.count(), 2);
+    assert!(!dump(&stage.database).contains("opensesame"));
 }
 
 #[test]

@@ -232,6 +232,10 @@ impl Record {
         }
         if position == Position::Earlier && exchange.content.is_none() && !exchange.cut {
             exchange.response_headers = self.response_headers(redactor);
+            // A URL's query may have a token that no rule recognizes.
+            if exchange.response_headers.iter().any(|(_, value)| value.contains('?')) {
+                exchange.drop_content();
+            }
         }
         exchange
     }

@@ -1,6 +1,6 @@
 //! One plugin's slots, with the shares of retries and failing endpoints, and its rate limit.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use outboxd_base::plugins::{Bottleneck, PluginLimits};
 use outboxd_core::concurrency::{CONCURRENCY_START, Restraint};
@@ -14,6 +14,9 @@ use super::message::{Finished, OutboxId, Queued, Slot};
 use super::outboxes::Outboxes;
 use super::prefetch::{Prefetch, claim_min};
 use super::retries::{ClaimShare, OddSlot};
+
+/// A message that waits for such a call still starts within a second of its claim.
+const QUICK_BATCH: Duration = Duration::from_millis(500);
 
 pub(super) struct PluginAccount<M> {
     pub limits: PluginLimits,
@@ -30,6 +33,8 @@ pub(super) struct PluginAccount<M> {
     /// Its batch calls in flight, and their messages.
     pub batch_calls: usize,
     pub batched_messages: usize,
+    /// How long its last call took.
+    last_call: Duration,
     endpoint_calls: EndpointCalls,
     /// The rate limit's token bucket, and when it was last refilled.
     pub bucket: Option<(Bucket, Instant)>,
@@ -53,6 +58,7 @@ impl<M> PluginAccount<M> {
             batch: None,
             batch_calls: 0,
             batched_messages: 0,
+            last_call: Duration::ZERO,
             endpoint_calls: EndpointCalls::default(),
             bucket: None,
             odd_slot: OddSlot::new(now),
@@ -133,11 +139,12 @@ impl<M> PluginAccount<M> {
     }
 
     /// Returns the size of a claim if its batches deliver as fast as a plugin that prefetches. Holding a backlog, to find more keys
-    /// behind it, would then only slow them down.
+    /// behind it, would then only slow them down. Such a claim may find only retries, so it stays within their share.
     pub fn fast_batch_claim(&mut self, now: Instant) -> Option<usize> {
-        let load = self.batch_load().filter(|_| self.limits.shared.is_none())?;
+        let is_quick = self.last_call < QUICK_BATCH && self.own_use().retries == 0;
+        let load = self.batch_load().filter(|_| is_quick && self.limits.shared.is_none())?;
         let finished = self.prefetch.ahead(CONCURRENCY_START, now);
-        (finished > 0).then_some(load.per_call.max(4 * finished))
+        (finished > 0).then(|| (4 * finished).clamp(load.per_call, self.own_use().retry_room() * load.per_call))
     }
 
     /// Returns whether there is room for a full-sized claim. Otherwise each finished call would cause a claim of one.
@@ -203,6 +210,7 @@ impl<M> PluginAccount<M> {
         }
         if finished != Finished::NotCalled {
             self.prefetch.call_ended();
+            self.last_call = now - slot.started;
         }
     }
 }

@@ -163,18 +163,22 @@ fn the_results_of_a_batch_may_claim_as_many_successors_as_its_free_calls_take() 
 }
 
 #[test]
-fn fast_batches_put_off_the_search_for_further_keys() {
-    let after = |finished: usize| {
-        let mut relay = Relay::new(64, 1, 2);
+fn only_fast_batches_put_off_the_search_for_further_keys() {
+    let after = |finished: usize, took: Duration, retries: usize| {
+        let mut relay = Relay::new(64, 1, 4);
         relay.limits.batch = Some(BatchLimits { count: 500, bytes: 1 << 20, wait: Duration::ZERO });
         relay.add("rows", finished, false);
+        relay.add("rows", retries, true);
+        relay.now += took;
         (0..finished).for_each(|_| relay.finish(Finished::Called(CallEnd::Success)));
-        relay.now += 50 * MS;
         let plan = relay.plan("rows", Reach::Prefetch);
-        (plan.grants[0].idle, plan.allowed_at.map(|at| at - relay.now))
+        (plan.grants[0].idle, plan.grants[0].slots, plan.allowed_at.map(|at| at - relay.now))
     };
 
-    assert_eq!([after(500), after(10)], [(0, Some(125 * MS)), (1000, None)]);
+    assert_eq!(after(500, 50 * MS, 0), (0, 1500, Some(125 * MS)));
+    assert_eq!(after(10, 50 * MS, 0), (2000, 2000, None), "few messages");
+    assert_eq!(after(500, 1000 * MS, 0), (2000, 2000, None), "a slow call");
+    assert_eq!(after(500, 50 * MS, 1), (1999, 1999, None), "a retry in flight");
 }
 
 #[test]

@@ -193,7 +193,9 @@ impl Queue {
             }
             self.take(&mut ready);
             // Results that are written apart would split their keys' next batch.
-            if let Some(siblings) = ready.last().and_then(|last| last.siblings.as_ref()) {
+            if let Some(siblings) =
+                ready.last().and_then(|last| last.siblings.as_ref()).filter(|_| ready.len() < BATCH_MAX)
+            {
                 timeout(LINGER, siblings.wait()).await.ok();
                 self.take(&mut ready);
             }

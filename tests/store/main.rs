@@ -37,10 +37,10 @@ mod drivers;
 mod effects;
 /// Customers' webhook endpoints.
 mod endpoints;
-/// A database that is away, frozen, locked or read-only.
-mod faults;
 /// The switch for features that older relays would mishandle.
 mod exports;
+/// A database that is away, frozen, locked or read-only.
+mod faults;
 mod features;
 /// Order by key.
 mod keys;

@@ -3,7 +3,6 @@
 mod switch;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
 
 use outboxd::brokers::Protocol::Kafka;
 use outboxd_test_support::docs::{block, blocks};
@@ -225,10 +224,8 @@ fn one_busy_key_stays_in_order(migration: Migration) {
     let _relay = migration.stage.relay();
 
     migration.run("5. Resume the topics");
-    let started = Instant::now();
     migration.stage.wait_until_delivered(EVENTS);
 
-    println!("{:.0} events a second", EVENTS as f64 / started.elapsed().as_secs_f64());
     let ids = migration.peer.read(&migration.topic()).into_iter().map(|record| record.headers["id"].clone());
     assert!(ids.eq((0..EVENTS).map(|n| n.to_string())));
 }

@@ -69,7 +69,7 @@ impl Run {
 
     /// Makes the store forget a backlog. Otherwise a timer would decide which claim takes the newest messages first.
     async fn claim_empty_topic(&self) {
-        let lane = Lane { idle: 0, ..Lane::new("empty", 1, ORDERS[1]) };
+        let lane = Lane { idle: 0, ..Lane::new("empty", 1, Order::Limited { per_key: 1 }) };
         self.store.outbox.claim(&[lane], minutes(1), 0).await.expect("claim");
     }
 

@@ -17,7 +17,7 @@ const PAYLOAD: &str = r#"{"b": 1.10,  "a": "é 😀 &x=1+2%41 <\"> {{secret:AWS_
 /// The README's manifest, with the emulator in the place of AWS, and without order.
 fn manifest(moto: &Moto, queue: &str) -> String {
     let manifest = block(README, "aws").replace("https://sqs.eu-west-1.amazonaws.com", &moto.account.endpoint);
-    let manifest = manifest.replace("[\"orders\"]\nordered = true", "[\"orders.*\"]");
+    let manifest = manifest.replace("ordered = true", "");
     manifest.replace("orders.fifo", queue) + "region = \"eu-west-1\"\n" + NUMBER
 }
 
@@ -31,20 +31,18 @@ fn relay(stage: &Stage, manifest: &str, keys: &[String]) -> RelayProcess {
 }
 
 fn publish_order(stage: &Stage) -> String {
-    let args = ["publish", "orders.created", "--payload", PAYLOAD, "--key", "c-7", "--header", "tenant=ä&b"];
+    let args = ["publish", "orders", "--payload", PAYLOAD, "--key", "c-7", "--header", "tenant=ä&b"];
     stage.outboxd(&args).ok().trim().to_owned()
 }
 
 fn publish_bytes(stage: &Stage, bytes: usize) -> String {
-    stage.publish_lines("orders.created", &[format!("\"{}\"", "x".repeat(bytes - 2))]).remove(0)
+    stage.publish_lines("orders", &[format!("\"{}\"", "x".repeat(bytes - 2))]).remove(0)
 }
 
 fn assert_only_order(received: &[Value], id: &str) {
     assert_eq!(received.len(), 1, "{received:?}");
     assert_eq!(received[0]["Body"], PAYLOAD);
-    for (name, value) in
-        [("outboxd-id", id), ("outboxd-topic", "orders.created"), ("outboxd-key", "c-7"), ("tenant", "ä&b")]
-    {
+    for (name, value) in [("outboxd-id", id), ("outboxd-topic", "orders"), ("outboxd-key", "c-7"), ("tenant", "ä&b")] {
         assert_eq!(received[0]["MessageAttributes"][name]["StringValue"], value);
     }
     assert_eq!(received[0]["MessageAttributes"]["version"], json!({"DataType": "Number", "StringValue": "-2.5"}));
@@ -72,7 +70,7 @@ fn a_queue_gets_the_payload_byte_for_byte_with_its_attributes() {
 fn a_queue_gets_a_binary_payload_in_base64_with_its_content_type() {
     let moto = Moto::shared();
     let stage = Stage::sqlite();
-    let id = stage.publish_binary("orders.created", b"\0\x07\xff", "application/x-protobuf");
+    let id = stage.publish_binary("orders", b"\0\x07\xff", "application/x-protobuf");
 
     let _relay = relay(&stage, &manifest(moto, "binary"), &moto.account.user);
 
@@ -89,7 +87,7 @@ fn a_queue_gets_a_binary_payload_in_base64_with_its_content_type() {
 fn a_fifo_queue_keeps_the_order_of_a_key_and_drops_a_repetition() {
     let moto = Moto::shared();
     let stage = Stage::sqlite();
-    let ids = stage.publish_lines_of_key("orders.created", "c-7", &vec!["{}".to_owned(); 4]);
+    let ids = stage.publish_lines_of_key("orders", "c-7", &vec!["{}".to_owned(); 4]);
     let _relay = relay(&stage, &format!("ordered = true\n{}", manifest(moto, "ordered.fifo")), &moto.account.user);
     stage.wait_until_delivered(4);
 

@@ -36,7 +36,7 @@ fn a_batch_above_the_limits_of_a_request_arrives_with_each_messages_own_fifo_ids
     for (manifest, queue) in [(&for_a_queue, "batches.fifo"), (&for_a_topic, "batch-subscriber.fifo")] {
         let stage = Stage::sqlite();
         let order = publish_order(&stage);
-        let mut ids = stage.publish_lines("orders.created", &vec!["{}".to_owned(); 11]);
+        let mut ids = stage.publish_lines("orders", &vec!["{}".to_owned(); 11]);
         ids.extend([(); 2].map(|()| publish_bytes(&stage, 150_000)));
 
         let _relay = relay(&stage, &format!("{manifest}{}", batch(14)), &moto.account.user);
@@ -74,7 +74,7 @@ fn a_failure_inside_a_successful_response_fails_only_its_own_message() {
     let first = json!({ "Successful": [receipt("2")], "Failed": [failed("1", "InternalError"), failed("0", "InvalidMessageContents")] });
     sqs.script([first, receipt("")].map(|body| Answer::status(200).body(body.to_string())));
     let manifest = block(README, "aws").replace("https://sqs.eu-west-1.amazonaws.com", &sqs.url(""));
-    let ids = stage.publish_lines("orders.created", &vec!["{}".to_owned(); 3]);
+    let ids = stage.publish_lines("orders", &vec!["{}".to_owned(); 3]);
 
     let manifest = format!("{manifest}region = \"eu-west-1\"\n[batch]\ncount = 3\nwait = \"2s\"\n");
     let _relay = relay(&stage, &manifest, &["dummy-key-id".into(), "dummy-secret-key".into()]);

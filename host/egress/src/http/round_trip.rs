@@ -122,7 +122,7 @@ impl CallEgress {
             connect()
         };
         loop {
-            // A write that meets a dead connection can't be told from one that has arrived.
+            // On a reused connection, a write that was lost looks the same as one that has arrived.
             let needs_new_connection = self.gateway.at_most_once && !request.method().is_safe();
             let kept = pool.take(destination, is_resendable).filter(|_| !needs_new_connection);
             let was_kept = kept.is_some();

@@ -71,8 +71,8 @@ async fn peoples_queries_on_postgres_do_not_read_delivered_messages() {
     deliver_much(&store).await;
     store.execute("vacuum analyze outbox").await.unwrap();
     let mut connection = store.postgres_connection().await;
-    prepare(&mut connection, "stats (bigint)", include_str!("../../host/store/src/postgres/sql/stats.sql")).await;
-    let list = include_str!("../../host/store/src/postgres/sql/list.sql");
+    prepare(&mut connection, "stats (bigint)", include_str!("../../host/store/src/postgres/sql/stats/stats.sql")).await;
+    let list = include_str!("../../host/store/src/postgres/sql/messages/list.sql");
     prepare(&mut connection, "list (text, text, text, uuid, bigint)", list).await;
     set(&mut connection, "plan_cache_mode", "force_custom_plan").await;
 
@@ -96,8 +96,8 @@ async fn peoples_queries_on_sqlite_do_not_read_delivered_messages() {
     for analyze in ["", "analyze"] {
         store.execute(analyze).await.unwrap();
         for (text, binds) in [
-            (include_str!("../../host/store/src/sqlite/sql/stats.sql"), 1),
-            (include_str!("../../host/store/src/sqlite/sql/list_undelivered.sql"), 5),
+            (include_str!("../../host/store/src/sqlite/sql/stats/stats.sql"), 1),
+            (include_str!("../../host/store/src/sqlite/sql/messages/list_undelivered.sql"), 5),
         ] {
             let plan = sqlite_plan(&mut connection, text, binds).await;
             // SQLite's plans name the table by one letter. Scans of the small partial indexes are allowed.

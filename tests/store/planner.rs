@@ -56,8 +56,10 @@ pub fn filled(text: &str, database: &str, schema: &str) -> String {
         "is_first_attempt" => Some("(attempts = 0 and reason is null)".into()),
         only_on_citus if only_on_citus.ends_with("tenant") => Some(String::new()),
         _ => {
-            let fragment =
-                std::fs::read_to_string(format!("{}/src/{database}/sql/{slot}.sql", env!("CARGO_MANIFEST_DIR")));
+            let fragment = std::fs::read_to_string(format!(
+                "{}/src/{database}/sql/fragments/{slot}.sql",
+                env!("CARGO_MANIFEST_DIR")
+            ));
             Some(filled(&fragment.ok()?, database, schema))
         }
     };
@@ -75,14 +77,14 @@ fn statement(text: &str) -> String {
 pub const CLAIM_HEAD: &str = "claim (text[], bigint[], bigint, bigint, bigint, boolean, bigint[], uuid[])";
 /// The arguments with which one topic is read from its start.
 pub const FROM_START: &str = "'{0}', '{00000000-0000-0000-0000-000000000000}'";
-pub const CLAIM: &str = include_str!("../../host/store/src/postgres/sql/claim.sql");
-pub const DUE_TOPICS: &str = include_str!("../../host/store/src/postgres/sql/due_topics.sql");
+pub const CLAIM: &str = include_str!("../../host/store/src/postgres/sql/delivery/claim.sql");
+pub const DUE_TOPICS: &str = include_str!("../../host/store/src/postgres/sql/polling/due_topics.sql");
 pub const SETTLE_HEAD: &str = "settle (uuid[], uuid[], bigint, bigint)";
-pub const SETTLE: &str = include_str!("../../host/store/src/postgres/sql/settle.sql");
-pub const RELEASE: &str = include_str!("../../host/store/src/postgres/sql/release.sql");
-pub const RENEW: &str = include_str!("../../host/store/src/postgres/sql/renew.sql");
-const PURGE: &str = include_str!("../../host/store/src/postgres/sql/purge_delivered.sql");
-const REDRIVE: &str = include_str!("../../host/store/src/postgres/sql/redrive.sql");
+pub const SETTLE: &str = include_str!("../../host/store/src/postgres/sql/delivery/settle.sql");
+pub const RELEASE: &str = include_str!("../../host/store/src/postgres/sql/delivery/release.sql");
+pub const RENEW: &str = include_str!("../../host/store/src/postgres/sql/delivery/renew.sql");
+const PURGE: &str = include_str!("../../host/store/src/postgres/sql/retention/purge_delivered.sql");
+const REDRIVE: &str = include_str!("../../host/store/src/postgres/sql/messages/redrive.sql");
 
 /// The work of a plan on the outbox table and its keys.
 #[derive(Debug, Default)]

@@ -7,18 +7,20 @@ use crate::planner::{
     CLAIM, CLAIM_HEAD, Cost, DUE_TOPICS, FROM_START, RELEASE, RENEW, SETTLE, SETTLE_HEAD, prepare, rows, set, settles,
 };
 
-const READ_TURNS: &str = include_str!("../../host/store/src/postgres/sql/read_turns.sql");
+const READ_TURNS: &str = include_str!("../../host/store/src/postgres/sql/keys/read_turns.sql");
 const READ_TURNS_HEAD: &str = "read_turns (text[], bigint, bigint, boolean, bigint, boolean)";
-const WRITE_TURNS: &str = include_str!("../../host/store/src/postgres/sql/write_turns.sql");
-const CLAIM_BY_KEY: &str = include_str!("../../host/store/src/postgres/sql/claim_by_key.sql");
+const WRITE_TURNS: &str = include_str!("../../host/store/src/postgres/sql/keys/write_turns.sql");
+const CLAIM_BY_KEY: &str = include_str!("../../host/store/src/postgres/sql/delivery/claim_by_key.sql");
 const CLAIM_BY_KEY_HEAD: &str =
     "claim_by_key (text[], bigint[], bigint, bigint, bigint, bigint, bigint, boolean[], boolean, bigint[], uuid[])";
-const SETTLE_DELETE: &str = include_str!("../../host/store/src/postgres/sql/settle_delete.sql");
+const SETTLE_DELETE: &str = include_str!("../../host/store/src/postgres/sql/delivery/settle_delete.sql");
 const SETTLE_DELETE_HEAD: &str = "settle_delete (uuid[], uuid[], bigint, bigint)";
-const SETTLE_DELETE_KEYLESS: &str = include_str!("../../host/store/src/postgres/sql/settle_delete_keyless.sql");
-const SETTLE_UPDATE_KEYLESS: &str = include_str!("../../host/store/src/postgres/sql/settle_update_keyless.sql");
-const FREE_DISCARDED: &str = include_str!("../../host/store/src/postgres/sql/free_discarded.sql");
-const UNORDER: &str = include_str!("../../host/store/src/postgres/sql/unorder.sql");
+const SETTLE_DELETE_KEYLESS: &str =
+    include_str!("../../host/store/src/postgres/sql/delivery/settle_delete_keyless.sql");
+const SETTLE_UPDATE_KEYLESS: &str =
+    include_str!("../../host/store/src/postgres/sql/delivery/settle_update_keyless.sql");
+const FREE_DISCARDED: &str = include_str!("../../host/store/src/postgres/sql/keys/free_discarded.sql");
+const UNORDER: &str = include_str!("../../host/store/src/postgres/sql/keys/unorder.sql");
 
 /// Many messages are held for keys that are blocked or rest, beside keys that go on.
 #[tokio::test]

@@ -1,5 +1,8 @@
 //! SQL statements as templates. Each `{slot}` is filled with a name or with a fragment that several statements share.
 //! `{slot_literal}` is the name as a string.
+//!
+//! A statement's field has the name of its file, which is in the folder of its subject in the
+//! database's `sql/`. `sql/fragments/` has the fragments, which are named after their slots.
 
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
@@ -103,58 +106,83 @@ impl Deref for Statement {
     }
 }
 
-/// Calls a macro with the names of the statements that every database has, and that `database/` runs.
+/// Calls a macro with the statements that every database has, and that `database/` runs. Each line
+/// is a folder and its files. The folders are relative to the module of each database.
 macro_rules! with_common_names {
     ($apply:ident $($arguments:tt)*) => {
         $crate::statement::$apply! {
             $($arguments)*
-            list show kept has_key_index stats waits keys key_wait key_backlog untried spaced ordered_topics applied ping
-            stamps timed_stamps stamp unstamp erase redrive retry_now take_back release_successors pause resume skip_key pause_key resume_key
-            listed statuses checkpoint history keep interventions tallies replay_facts oldest_delivery insert_copies
-            payloads dedup_keys copies set_payload finished_page purge_ids
-            counted_causes erase_cause erase_filter erase_endpoint_errors erase_keys erase_replacements
-            cancellations cancelled descendants spared cancel_remove cancel_free_keys cancel_expire cancel_record cancel_forget purge_replacements
-            schedules register_schedule record_tick publish_tick originals read_limit add_limit write_limit
-            endpoint_of_tenants endpoint_targets endpoint_show endpoint_list endpoint_deliveries endpoint_health endpoint_counts endpoint_repaired
-            endpoint_publish endpoint_add endpoint_update endpoint_rotate endpoint_disable endpoint_enable endpoint_delete
+            "sql/delivery": release_successors;
+            "sql/keys": keys key_wait key_backlog spaced ordered_topics skip_key pause_key
+                resume_key;
+            "sql/follow_ups": originals;
+            "sql/checkpoints": checkpoint;
+            "sql/cancellations": cancellations cancelled descendants spared cancel_remove
+                cancel_free_keys cancel_expire cancel_record cancel_forget;
+            "sql/messages": list show listed statuses history payloads dedup_keys copies untried
+                set_payload redrive take_back retry_now;
+            "sql/search": has_key_index;
+            "sql/replay": replay_facts oldest_delivery insert_copies;
+            "sql/endpoints": endpoint_show endpoint_list endpoint_of_tenants endpoint_targets
+                endpoint_repaired endpoint_deliveries endpoint_counts endpoint_add endpoint_update
+                endpoint_rotate endpoint_disable endpoint_enable endpoint_delete endpoint_health
+                endpoint_publish;
+            "sql/schedules": schedules register_schedule record_tick publish_tick;
+            "sql/shared_limits": read_limit add_limit write_limit;
+            "sql/control": pause resume stamp stamps timed_stamps unstamp;
+            "sql/stats": stats waits tallies;
+            "sql/audit_log": keep interventions;
+            "sql/retention": kept finished_page purge_ids purge_replacements;
+            "sql/erasure": erase counted_causes erase_cause erase_filter erase_endpoint_errors
+                erase_keys erase_replacements;
+            "sql/schema": applied;
+            "sql/connection": ping;
         }
     };
 }
 
 macro_rules! declare_common {
-    ($($name:ident)*) => {
+    ($($folder:literal: $($name:ident)*;)*) => {
         /// The statements that every database has.
         pub(crate) struct CommonStatements {
-            $(pub(crate) $name: Statement,)*
+            $($(pub(crate) $name: Statement,)*)*
         }
     };
 }
 
-/// Reads the files in `sql/` beside the caller.
+/// Makes a `$type` with a field for each file, followed by the fields in the braces.
 macro_rules! include_statements {
-    ($names:ident $type:ident { $($first:tt)* } $($name:ident)*) => {
+    ($names:ident $type:ident { $($rest:tt)* } $($folder:literal: $($name:ident)*;)*) => {
         $type {
-            $($first)*
-            $($name: $crate::statement::Statement::new(&$names, include_str!(concat!("sql/", stringify!($name), ".sql"))),)*
+            $($($name: $crate::statement::Statement::new(
+                &$names,
+                include_str!(concat!($folder, "/", stringify!($name), ".sql")),
+            ),)*)*
+            $($rest)*
         }
     };
 }
 
-/// Declares a database's `Statements`, with one field for each file that it names. They dereference to the common ones.
+/// Declares a database's `Statements`, with one field for each file that it names. They dereference
+/// to the common ones.
 macro_rules! statements {
-    ($($name:ident)*) => {
+    (
+        $($folder:literal: $($name:ident)*;)*
+    ) => {
         use $crate::statement::CommonStatements;
 
         pub(crate) struct Statements {
             pub(crate) common: CommonStatements,
-            $(pub(crate) $name: $crate::statement::Statement,)*
+            $($(pub(crate) $name: $crate::statement::Statement,)*)*
         }
 
         impl Statements {
             pub(crate) fn new(names: &$crate::statement::Names) -> Self {
+                use $crate::statement::{include_statements, with_common_names};
+
                 let names = ::std::sync::Arc::new(names.clone());
-                let common = $crate::statement::with_common_names!(include_statements names CommonStatements {});
-                $crate::statement::include_statements!(names Statements { common, } $($name)*)
+                let common = with_common_names!(include_statements names CommonStatements {});
+                include_statements!(names Statements { common } $($folder: $($name)*;)*)
             }
         }
 

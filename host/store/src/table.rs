@@ -90,8 +90,10 @@ impl Names {
         names.set("endpoint_index_literal", literal(&qualified(&table.derived("by_endpoint"))));
         names.set("wake_literal", literal(&format!("{}()", qualified(&table.derived("wake")))));
         names.set("channel_literal", literal(&table.channel()));
-        fragments!(names, "postgres/sql": summary scan endpoint_columns not_cancelled next_history lease claimed pass_slot lease_horizon
-            lane_start key_of unfinished history_if_few failing_since snapshot_age);
+        fragments!(names, "postgres/sql/fragments":
+            summary endpoint_columns not_cancelled next_history lease claimed pass_slot
+            lease_horizon lane_start key_of unfinished history_if_few failing_since snapshot_age);
+        fragments!(names, "postgres/sql/search": scan);
         names.set_fragment(
             "is_waiting_replay",
             r#"({is_first_attempt} and history::jsonb @> '[{"result": "delivered"}]')"#,
@@ -117,7 +119,8 @@ impl Names {
         for check in ["topic_check", "key_check", "dedup_key_check", "payload_check", "headers_check", "row_check"] {
             names.set(check, backquoted(&table.derived(check)));
         }
-        fragments!(names, "mysql/sql": summary endpoint_columns not_cancelled last_entry failing_since names_ancestor);
+        fragments!(names, "mysql/sql/fragments":
+            summary endpoint_columns not_cancelled last_entry failing_since names_ancestor);
         names.set_fragment(
             "is_waiting_replay",
             r#"({is_first_attempt} and json_contains(history, '{"result": "delivered"}'))"#,
@@ -158,7 +161,9 @@ impl Names {
         );
         names.set("random_base64", [SQLITE_RANDOM_DIGIT; 32].join("\n        || "));
         names.set("key_index_name", literal(&table.derived("by_key")));
-        fragments!(names, "sqlite/sql": unfinished history_if_few failing_since summary endpoint_columns not_cancelled next_history lease claimed topics_of_copies lease_horizon);
+        fragments!(names, "sqlite/sql/fragments":
+            unfinished history_if_few failing_since summary endpoint_columns not_cancelled
+            next_history lease claimed topics_of_copies lease_horizon);
         Ok(names)
     }
 

@@ -5,7 +5,7 @@ use crate::backend::TestStore;
 
 macro_rules! statement {
     ($database:literal, $name:literal) => {
-        include_str!(concat!("../../../host/store/src/", $database, "/sql/endpoint_", $name, ".sql"))
+        include_str!(concat!("../../../host/store/src/", $database, "/sql/endpoints/endpoint_", $name, ".sql"))
             .replace("{endpoint_columns}", "url")
             .replace("{endpoints}", "outbox_endpoints")
             .replace("{table}", "outbox")

@@ -33,17 +33,20 @@ pub(crate) use repair::repair;
 pub(crate) use shared::Shared;
 
 crate::statement::statements! {
-    session require_writable due_topics due_topic start window_start latest claimed claim lease set_aside held renew settle_moment settle settle_delete
-    has_turn due claim_by_key free_keys add_keys lock_keys first_waiting read_messages read_held
-    lock let_go hold write_turns forget_keys
-    depth unorder unorder_keys
-    span few_messages phases undelivered choose discard finished purge oldest_snapshot
-    new_copy copy_dedup_key free_dedup_keys publish_copies publish_draft save saved
-    scan scope matches matches_recipient has_header contains add_tallies
-    old_replacements
-    sleepers lock_sleepers held_first_attempts
-    requeue
-    versions enable_features record lock_migrations procedure_comment record_revision recorded_revision copy_grants
-    poll identity
-    invalid_topic doctor_server catalog
+    "sql/delivery": claim claim_by_key claimed lease start window_start renew held settle
+        settle_moment settle_delete set_aside invalid_topic sleepers lock_sleepers;
+    "sql/polling": due_topics due_topic poll latest;
+    "sql/keys": add_keys lock_keys free_keys forget_keys depth has_turn due write_turns
+        first_waiting read_messages read_held held_first_attempts hold let_go unorder unorder_keys;
+    "sql/follow_ups": publish_draft publish_copies new_copy copy_dedup_key free_dedup_keys;
+    "sql/checkpoints": save saved;
+    "sql/messages": discard choose lock purge;
+    "sql/search": scan scope matches matches_recipient has_header contains;
+    "sql/replay": requeue;
+    "sql/stats": add_tallies span few_messages phases undelivered;
+    "sql/retention": finished old_replacements;
+    "sql/schema": versions record enable_features lock_migrations catalog procedure_comment
+        record_revision recorded_revision copy_grants;
+    "sql/diagnostics": doctor_server oldest_snapshot;
+    "sql/connection": identity session require_writable;
 }

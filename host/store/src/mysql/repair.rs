@@ -17,7 +17,10 @@ use crate::{StoreError, StoreOptions};
 static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let migrations = migrations().map(|migration| (migration.version, migration.text));
     objects::read(
-        [(5, include_str!("sql/versions.sql"))].into_iter().chain(migrations).chain([(REPEATABLE_VERSION, VIEWS)]),
+        [(5, include_str!("sql/schema/versions.sql"))]
+            .into_iter()
+            .chain(migrations)
+            .chain([(REPEATABLE_VERSION, VIEWS)]),
     )
 });
 

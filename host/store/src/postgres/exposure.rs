@@ -32,7 +32,7 @@ fn names(table: &TableName, meant: Objects) -> Names {
         OBJECTS.iter().filter(|object| object.table.is_empty() && (meant == Objects::All || object.name != "{table}"));
     let objects = Vec::from_iter(objects.map(|object| literal(&names.write_into(&object.name))));
     names.set("object_names", objects.join(",\n        "));
-    names.set_fragment("exposed", include_str!("sql/exposed.sql"));
+    names.set_fragment("exposed", include_str!("sql/fragments/exposed.sql"));
     names
 }
 
@@ -66,7 +66,7 @@ pub(super) async fn withhold(connection: &mut PgConnection, table: &TableName, n
 /// Makes printed migrations do the same as [`withhold`].
 pub(super) fn around(migrations: &str, table: &TableName) -> String {
     let names = names(table, Objects::All);
-    let [first, last] =
-        [include_str!("sql/note_if_new.sql"), include_str!("sql/withhold.sql")].map(|sql| names.write_into(sql));
+    let [first, last] = [include_str!("sql/schema/note_if_new.sql"), include_str!("sql/schema/withhold.sql")]
+        .map(|sql| names.write_into(sql));
     format!("{first}\n{migrations}\n{last}")
 }

@@ -41,20 +41,24 @@ pub(crate) use session::Session;
 pub(crate) use shared::Shared;
 
 crate::statement::statements! {
-    due_topics claim repair_rows set_aside renew settle settle_delete settle_delete_keyless settle_update_keyless release error_chars_max
-    claim_by_key window_start read_turns write_turns free_discarded unorder
-    sleep awake poll
-    discard purge_delivered purge_dead
-    publish_copies publish_drafts save saved forget_checkpoints lacks_privilege
-    scan scan_failures add_tallies
-    long_lease
-    sleepers wake_sleepers held_first_attempts
-    requeue requeue_checkpoints payload_is_bytea
-    versions enable_features record
-    endpoints_hidden endpoint_index endpoint_index_invalid key_index
-    vacuum vacuum_pages
-    was_emptied
-    columns catalog details routine_settings outdated row_security sequence advance_sequence unpublished_columns relays doctor_server doctor_table oldest_snapshot
+    "sql/delivery": claim claim_by_key window_start renew release settle settle_delete
+        settle_delete_keyless settle_update_keyless set_aside sleepers wake_sleepers;
+    "sql/polling": due_topics poll sleep awake;
+    "sql/keys": read_turns write_turns held_first_attempts free_discarded unorder;
+    "sql/follow_ups": publish_drafts publish_copies;
+    "sql/checkpoints": save saved forget_checkpoints requeue_checkpoints;
+    "sql/cancellations": long_lease;
+    "sql/messages": discard;
+    "sql/search": scan scan_failures;
+    "sql/replay": requeue;
+    "sql/endpoints": endpoints_hidden;
+    "sql/stats": add_tallies;
+    "sql/retention": purge_delivered purge_dead vacuum vacuum_pages;
+    "sql/schema": versions record enable_features outdated catalog columns details routine_settings
+        endpoint_index endpoint_index_invalid key_index was_emptied payload_is_bytea error_chars_max
+        repair_rows sequence advance_sequence;
+    "sql/diagnostics": doctor_server doctor_table oldest_snapshot row_security unpublished_columns
+        relays lacks_privilege;
 }
 
 impl Statements {

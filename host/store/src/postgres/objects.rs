@@ -38,9 +38,9 @@ pub(super) const REPEATABLE: &str = concat!(
 
 pub(super) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
-    let latest = [REPEATABLE, include_str!("sql/endpoint_index.sql")].map(|text| (REPEATABLE_VERSION, text));
+    let latest = [REPEATABLE, include_str!("sql/schema/endpoint_index.sql")].map(|text| (REPEATABLE_VERSION, text));
     let mut objects =
-        objects::read([(1, include_str!("sql/versions.sql"))].into_iter().chain(migrations).chain(latest));
+        objects::read([(1, include_str!("sql/schema/versions.sql"))].into_iter().chain(migrations).chain(latest));
     // An adopted table may have another one. `details.sql` finds a table that has none.
     objects.retain(|object| (object.kind, &*object.table) != (Kind::PrimaryKey, "{table}"));
     // It is optional.

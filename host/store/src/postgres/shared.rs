@@ -138,7 +138,7 @@ impl SharedDatabase for Shared {
 
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError> {
         let connections = self.for_opening(options);
-        let query = sqlx::raw_sql(include_str!("sql/identity.sql"));
+        let query = sqlx::raw_sql(include_str!("sql/connection/identity.sql"));
         let row = connections.run(move |session| Box::pin(query.fetch_one(&mut session.connection))).await?;
         let database: String = row.try_get(0)?;
         let shard = options.shard.map(|shard| shard.id);

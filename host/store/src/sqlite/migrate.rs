@@ -212,7 +212,7 @@ pub(crate) fn print(table: &TableName) -> Result<String, StoreError> {
     let names = Names::sqlite(table).map_err(StoreError::Broken)?;
     let sql = Statements::new(&names);
     let migrations = crate::schema::print(&names, &sql.versions, &sql.record, MIGRATIONS);
-    let indexes = [include_str!("sql/endpoint_index.sql"), include_str!("sql/key_index.sql")];
+    let indexes = [include_str!("sql/schema/endpoint_index.sql"), include_str!("sql/schema/key_index.sql")];
     let index = indexes.map(|index| names.write_into(index.trim_end())).join(";\n\n");
     Ok(format!("{migrations}\n{}\n{index};\n", names.write_into(REPEATABLE)))
 }

@@ -19,16 +19,20 @@ pub(crate) use repair::repair;
 pub(crate) use shared::{Files, Shared};
 
 crate::statement::statements! {
-    due_topics invalid_topic claim renew held settle settle_delete settle_unordered release
-    claim_by_key claim_successors window_start add_keys read_turns write_turns forget_keys let_go hold
-    unorder unorder_keys
-    list_undelivered backlog discard purge_delivered purge_dead
-    free_dedup_keys publish_copies publish_drafts save saved forget_checkpoints
-    scan add_tallies
-    long_lease
-    sleepers wake_sleepers held_first_attempts
-    requeue requeue_checkpoints truncate_wal
-    versions enable_features record
-    endpoint_index key_index
-    columns catalog outdated doctor_server
+    "sql/delivery": claim claim_by_key claim_successors window_start renew release held settle
+        settle_delete settle_unordered invalid_topic sleepers wake_sleepers;
+    "sql/polling": due_topics;
+    "sql/keys": add_keys forget_keys read_turns write_turns held_first_attempts hold let_go unorder
+        unorder_keys;
+    "sql/follow_ups": publish_drafts publish_copies free_dedup_keys;
+    "sql/checkpoints": save saved forget_checkpoints requeue_checkpoints;
+    "sql/cancellations": long_lease;
+    "sql/messages": list_undelivered backlog discard;
+    "sql/search": scan;
+    "sql/replay": requeue;
+    "sql/stats": add_tallies;
+    "sql/retention": purge_delivered purge_dead;
+    "sql/erasure": truncate_wal;
+    "sql/schema": versions record enable_features outdated catalog columns endpoint_index key_index;
+    "sql/diagnostics": doctor_server;
 }

@@ -17,9 +17,9 @@ use crate::{StoreError, StoreOptions};
 
 static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
-    let latest = [REPEATABLE, include_str!("sql/endpoint_index.sql")].map(|text| (REPEATABLE_VERSION, text));
+    let latest = [REPEATABLE, include_str!("sql/schema/endpoint_index.sql")].map(|text| (REPEATABLE_VERSION, text));
     let mut objects =
-        objects::read([(1, include_str!("sql/versions.sql"))].into_iter().chain(migrations).chain(latest));
+        objects::read([(1, include_str!("sql/schema/versions.sql"))].into_iter().chain(migrations).chain(latest));
     // SQLite can neither drop nor add one.
     objects.retain(|object| object.kind != Kind::PrimaryKey);
     objects

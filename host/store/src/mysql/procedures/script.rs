@@ -142,7 +142,8 @@ pub(in crate::mysql) fn definitions(table: &TableName) -> String {
 
 /// Runs statements in our SQL mode and then restores the session's, since a migration tool may share the application's pool.
 pub(in crate::mysql) fn in_own_mode(sql: &Statements, table: &TableName, statements: &str) -> String {
-    let enter = fill!(include_str!("../sql/export_mode.sql"), comment_of(sql, table, &PROCEDURES[0].name(table)));
+    let enter =
+        fill!(include_str!("../sql/schema/export_mode.sql"), comment_of(sql, table, &PROCEDURES[0].name(table)));
     format!("{enter}\n\n{statements}set sql_mode = @outboxd_mode;\nset @outboxd_mode = null;\n")
 }
 

@@ -30,7 +30,7 @@ const SLOTS: [(&str, &str, &str); 15] = [
     ("audit_tenant", "", "coalesce((select tenant from {interventions} where id = $1 limit 1), {any_tenant}), "),
     ("tally_tenant", "", "(select coalesce((select tenant from {tallies} limit 1), {any_tenant})), "),
     // A move waits only for the WAL that is written, so it could miss a claim that committed asynchronously.
-    ("without_flush", include_str!("../sql/without_flush.sql"), "true"),
+    ("without_flush", include_str!("../sql/fragments/without_flush.sql"), "true"),
     // Only Citus can write all copies of a reference table.
     ("control_everywhere", "{control}", "{distributed_control}"),
 ];

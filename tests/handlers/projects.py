@@ -33,7 +33,7 @@ def run(folder: Path, command: str, *, check: bool = True) -> str:
 
 def blocks(page: str, language: str) -> list[str]:
     """Returns the code blocks of a guide."""
-    return re.findall(rf"```{language}\n(.*?)```", (HERE.parents[1] / "docs/guides/handlers" / page).read_text(), re.DOTALL)
+    return re.findall(rf"```{language}\n(.*?)```", (HERE.parents[1] / "docs/guides" / page).read_text(), re.DOTALL)
 
 
 def new_project(parent: Path, language: str) -> Path:

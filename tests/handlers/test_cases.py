@@ -41,8 +41,8 @@ def run_on_fake(parent: Path, setup: str) -> Results:
     (folder / ("plugin.js" if language == "js" else "app.py")).write_text(source)
     (folder / "mail.html").write_text("<p>Grüße</p>")
     (folder / "rates.json").write_text('{"vat": 19}')
-    (folder / "validated.py").write_text(blocks("validation.md", "python")[0])
-    (folder / "vitest.config.mjs").write_text(blocks("unit-tests.md", "js")[1])
+    (folder / "validated.py").write_text(blocks("handlers/python.md", "python")[-1])
+    (folder / "vitest.config.mjs").write_text(blocks("testing.md", "js")[1])
     shutil.copy(HERE / "inside" / test.split()[-1], folder)
     given = {case.name: case.given_to_fake() for case in cases if not case.sandbox_only}
     (parent / "given.json").write_text(json.dumps(given))

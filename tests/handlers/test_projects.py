@@ -23,14 +23,14 @@ def test_a_new_project_passes_the_test_that_the_guide_shows(tmp_path: Path, lang
     shutil.rmtree(folder / ".outboxd")
 
     assert "pass 1" in run(folder, "npm test")
-    assert (folder / "plugin.test.js").read_text() == blocks("unit-tests.md", "js")[0].replace(".js'", f".{language}'")
+    assert (folder / "plugin.test.js").read_text() == blocks("testing.md", "js")[0].replace(".js'", f".{language}'")
 
 
 def test_a_new_python_project_passes_the_test_that_the_guide_shows(tmp_path: Path) -> None:
     folder = new_project(tmp_path, "python")
 
     assert "1 passed" in run(folder, ".venv/bin/pytest")
-    assert (folder / "test_app.py").read_text() == blocks("unit-tests.md", "python")[0]
+    assert (folder / "test_app.py").read_text() == blocks("testing.md", "python")[-1]
 
 
 def test_a_python_plugin_contains_neither_its_tests_nor_pytest(tmp_path: Path) -> None:
@@ -61,9 +61,9 @@ def test_a_source_file_validates_its_payload_and_passes_the_type_check(tmp_path:
     run(tmp_path, "outboxd init shop")
     plugins = tmp_path / "shop/plugins"
     (plugins / "_rates.json").write_text('{"vat": 19}')
-    (plugins / "_order.ts").write_text(blocks("validation.md", "ts")[0])
-    (plugins / "orders.ts").write_text(blocks("validation.md", "ts")[1])
-    (plugins / "_data.ts").write_text(blocks("source-files.md", "ts")[1] + "mail.repeat(rates.vat) + process.env.url;")
+    (plugins / "_order.ts").write_text(blocks("handlers.md", "ts")[0])
+    (plugins / "orders.ts").write_text(blocks("handlers.md", "ts")[1])
+    (plugins / "_data.ts").write_text(blocks("handlers/source-files.md", "ts")[1] + "mail.repeat(rates.vat) + process.env.url;")
 
     run(folder, f"node_modules/.bin/tsc --project {plugins}")
     assert_passes(plugins / "orders.ts", valid=VALID, invalid=INVALID)
@@ -77,7 +77,7 @@ def test_a_second_parameter_is_pointed_to_setting(tmp_path: Path) -> None:
 
 def test_zod_names_the_invalid_field(tmp_path: Path) -> None:
     folder = new_project(tmp_path, "ts")
-    (folder / "plugin.ts").write_text(blocks("validation.md", "ts")[2])
+    (folder / "plugin.ts").write_text(blocks("handlers/javascript.md", "ts")[0])
     run(folder, "OUTBOXD_DEV=1 ./build")
 
     assert_passes(folder / "orders.wasm", valid=VALID, invalid=INVALID)

@@ -134,7 +134,7 @@ fn the_scaling_guide_delivers_from_a_file_and_from_shards() {
         json!(Vec::from_iter(messages.iter().map(|message| [&message["outbox"], &message["state"]])))
     };
     assert_eq!(states("first"), json!([[null, "delivered"]]));
-    assert_eq!(states("listed"), json!(["tenants/acme", "us", "eu", "main"].map(|outbox| [outbox, "delivered"])));
+    assert_eq!(states("listed"), json!(["us", "eu", "main"].map(|outbox| [outbox, "delivered"])));
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn a_relay_exports_its_metrics_with_help_and_the_documented_labels() {
 fn the_guide_to_environments_ends_with_each_order_at_its_own_target() {
     let receiver = Receiver::start();
     let guides =
-        [include_str!("../../docs/guides/environments.md"), include_str!("../../docs/guides/personal-data.md")];
+        [include_str!("../../docs/guides/environments.md"), include_str!("../../docs/guides/retention.md")];
 
     follow(&guides.concat(), &receiver, None);
 

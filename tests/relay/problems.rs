@@ -15,7 +15,7 @@ use crate::follow_ups::install_webhook;
 use crate::privileges::{grant, new_role};
 
 const RULES: &str = include_str!("../../docs/deploy/alerts.yml");
-const REFERENCE: &str = include_str!("../../docs/reference/problems.md");
+const REFERENCE: &str = include_str!("../../docs/reference/metrics.md");
 const SUCCEED: &str = r#"{"do": "succeed"}"#;
 
 struct Running {

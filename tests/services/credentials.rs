@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use outboxd_test_support::docs::block;
 use outboxd_test_support::stage::{PATIENCE, Stage};
 
-const GUIDE: &str = include_str!("../../docs/guides/credentials.md");
+const GUIDE: &str = include_str!("../../docs/guides/secrets.md");
 const SECRET: &str = "canary-client-secret";
 const LOOPBACK: &str = "[grants]\nhosts = [\"http://127.0.0.1:*\", \"https://127.0.0.1:*\"]\n";
 
@@ -83,8 +83,9 @@ fn the_example_of_the_guide_delivers_a_backlog_with_one_token() {
     let ((endpoint, _), target, stage) = (token_endpoint(), Receiver::start(), Stage::sqlite());
     // Slow enough that many calls wait for it.
     endpoint.script([Answer::status(200).body(r#"{"access_token": "first"}"#).after(Duration::from_millis(200))]);
-    stage.configure(&block(GUIDE, "Authenticate requests").replace("https://login.example.com", &endpoint.url("")));
-    let manifest = GUIDE.split("```toml\n").nth(2).and_then(|rest| rest.split("```").next()).expect("a manifest");
+    stage.configure(&block(GUIDE, "Use a credential").replace("https://login.example.com", &endpoint.url("")));
+    let manifest = GUIDE.split("```toml\n").find(|rest| rest.starts_with("# plugins/contacts.toml"));
+    let manifest = manifest.and_then(|rest| rest.split("```").next()).expect("a manifest");
     write(&stage, "plugins/contacts.toml", manifest.replace("https://api.example.com", &target.url("")));
     stage.publish_lines("contacts", &payloads(50));
 
@@ -104,7 +105,7 @@ fn a_token_server_that_does_not_decode_the_basic_header_gets_it_unescaped() {
         true => Answer::status(200).body(r#"{"access_token": "first"}"#),
         false => Answer::status(401),
     });
-    stage.configure(&block(GUIDE, "Authenticate requests").replace("https://login.example.com", &endpoint.url("")));
+    stage.configure(&block(GUIDE, "Use a credential").replace("https://login.example.com", &endpoint.url("")));
     webhook(&stage, "orders", &format!("crm = [{:?}]", target.url("")), &target.url("/"));
     let _relay = stage.relay_in(&[("CRM_SECRET", "a+b")]);
 

@@ -39,16 +39,17 @@ fn each_page_shows_handlers_that_work() {
     ] {
         let mut tested = vec![format!("plugins/templates/{language}/{template}.{ending}")];
         // The other pages link to this file.
-        if [JS, PYTHON].contains(&page) {
-            tested.push(format!("tests/languages/guides/invoice.{ending}"));
+        if page == PYTHON {
+            tested.push(format!("tests/languages/guides/payment.{ending}"));
         }
-        tested.push(format!("tests/languages/guides/payment.{ending}"));
-        if ![GO, C].contains(&page) {
+        if [RUST, PYTHON].contains(&page) {
             tested.push(format!("tests/languages/guides/rows.{ending}"));
         }
         let fence = format!("```{language}\n");
+        // The examples that need packages come last, and this test leaves them out.
+        let (text, _) = page.split_once("\n## Packages from ").unwrap_or((page, ""));
 
-        let shown: Vec<&str> = page.split(&fence).skip(1).filter_map(|rest| rest.split("```").next()).collect();
+        let shown: Vec<&str> = text.split(&fence).skip(1).filter_map(|rest| rest.split("```").next()).collect();
 
         assert_eq!(shown.len(), tested.len(), "{language}");
         for (shown, file) in shown.into_iter().zip(tested) {

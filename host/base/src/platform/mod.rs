@@ -1,6 +1,6 @@
 //! What differs between operating systems. Linux has all of it, and `portable.rs` has the fallbacks for macOS.
 //!
-//! `docs/reference/platforms.md` lists the consequences for users.
+//! `docs/reference/stability.md#platforms` lists the consequences for users.
 
 #[cfg(target_os = "linux")]
 mod linux;

@@ -13,7 +13,7 @@ import pg from 'pg';
 import { administer, type Database, firstColumn, MYSQL_OWNER_LOGIN } from './databases.js';
 import { example } from './guides.js';
 
-const GUIDE = 'orm-migrations.md';
+const GUIDE = 'migrations.md';
 const MODULES = resolve('../../node_modules');
 const OTHER_VERSIONS = String(process.env['OTHER_VERSIONS']);
 

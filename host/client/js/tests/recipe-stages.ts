@@ -11,7 +11,7 @@ interface Recipe {
   placeOrder(client: unknown, order: number): Promise<void>;
 }
 
-const GUIDE = 'publishing-typescript-recipes.md';
+const GUIDE = 'publishing-typescript.md';
 
 export const RECIPES: Record<string, Driver> = {
   'TypeORM on pg': typeormDriver('postgres', { type: 'postgres', poolSize: 1 }),

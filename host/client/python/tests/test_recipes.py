@@ -41,7 +41,7 @@ def test_alembic_ignores_the_outbox_and_nothing_else(database: Database) -> None
         alembic = SimpleNamespace(
             configure=lambda connection, **options: contexts.append(MigrationContext.configure(connection, opts=options))
         )
-        code = "\n".join(blocks("guides/orm-migrations.md", "Alembic", "python"))
+        code = "\n".join(blocks("guides/migrations.md", "Autogenerate", "python"))
         exec(code, {"context": alembic, "connection": connection, "target_metadata": sqlalchemy.MetaData()})
 
         assert dropped(contexts[0]) == {"outbox_items"}
@@ -149,7 +149,7 @@ def test_a_relay_delivers_the_changes_of_a_row_in_order(database: Database, tmp_
 
 
 def test_a_result_is_written_back_once_despite_a_crash_and_a_lost_lease(database: Database, shop: Shop, tmp_path: Path) -> None:
-    page = "guides/write-back.md"
+    page = "guides/follow-ups.md"
     assert blocks(page, "The handler", "typescript") == [(EXAMPLE / "payment.ts").read_text()]
     create_orders(database, page)
     database.script("insert into orders (id, status) values (7, 'new'), (8, 'new')")
@@ -185,7 +185,7 @@ def test_a_result_is_written_back_once_despite_a_crash_and_a_lost_lease(database
 
 
 def test_a_written_back_result_is_published_as_a_change_except_on_mysql(database: Database) -> None:
-    create_orders(database, "guides/triggers.md", "guides/write-back.md")
+    create_orders(database, "guides/triggers.md", "guides/follow-ups.md")
     database.script("insert into orders (id, status) values (7, 'new')")
     result = {"order": 7, "charge": "ch_1"}
 

@@ -149,16 +149,20 @@ mod tests {
     fn the_metrics_reference_is_up_to_date() {
         let mut page = format!(
             "# Metrics\n\n\
-             <!-- Generated from host/relay/src/metrics/catalog.rs. To update, run the tests with OUTBOXD_UPDATE_DOCS=1. -->\n\n\
+             <!-- Generated from host/relay/src/metrics/catalog.rs, up to the kinds of problems. To update, run the tests with OUTBOXD_UPDATE_DOCS=1. -->\n\n\
              Each relay serves these Prometheus metrics at `/metrics`. See [Monitor outboxd](../guides/monitoring.md) for\n\
              what to alert on. Most appear only after their first event. Only the first {TOPIC_LABELS_MAX} topics get their own\n\
              label, and counters and histograms count the rest as `other`. A relay with\n\
-             [several outboxes](../concepts/outboxes.md#metrics-logs-and-traces) adds the label `outbox`.\n"
+             [several outboxes](../guides/multiple-outboxes.md#metrics-logs-and-traces) adds the label `outbox`.\n"
         );
         for (heading, metrics) in GROUPS {
             page += &format!("\n## {heading}\n\n| Metric and labels | Type | Description |\n|---|---|---|\n");
             page.extend(metrics.iter().map(row));
         }
+        // The last section is written by hand.
+        let current = include_str!("../../../../docs/reference/metrics.md");
+        let start = current.find("\n## Kinds of problems\n").expect("the section on problems");
+        page.push_str(&current[start..]);
 
         assert_up_to_date("docs/reference/metrics.md", &page);
     }

@@ -31,12 +31,12 @@ function hintFor(error: Error): string {
   if (error instanceof TypeError && state.hasAnswer && error.message.endsWith('not a function'))
     return ' (get, post and request return no promise, and their `text` is a string)';
   if (error instanceof TypeError && state.missingFromIntl && /not a (function|constructor)|of undefined/.test(error.message))
-    return ` (Intl.${state.missingFromIntl} is missing; see docs/guides/handlers/javascript-runtime.md)`;
+    return ` (Intl.${state.missingFromIntl} is missing; see docs/reference/runtimes.md)`;
   if (!(error instanceof ReferenceError)) return '';
   if (IN_BROWSERS.test(error.message))
     return ": a plugin is not a browser; use the package's variant for edge runtimes, or call its API with fetch";
   if (!POLYFILLED.test(error.message)) return '';
-  return ': the engine does not have it; see docs/guides/handlers/javascript-runtime.md';
+  return ': the engine does not have it; see docs/reference/runtimes.md';
 }
 
 function textOf(error: Error): string {

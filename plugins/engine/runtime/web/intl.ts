@@ -45,7 +45,7 @@ const SUPPORTED: Record<string, unknown[]> = {
 };
 
 function unsupported(what: string): RangeError {
-  return new RangeError(`a date with ${what} needs a project with "locales"; see docs/guides/handlers/npm.md`);
+  return new RangeError(`a date with ${what} needs a project with "locales"; see docs/reference/runtimes.md`);
 }
 
 function resolve(locales: unknown, options: Options, defaults: Defaults): Fields {

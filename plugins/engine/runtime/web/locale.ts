@@ -32,7 +32,7 @@ function define<T>(prototype: object, name: string, count: number, run: (self: T
     const [locales, options] = [values[count], values[count + 1]];
     const isDefault = locales === undefined || /^(en(-US)?)?$/i.test(String(locales));
     if (!isDefault || (options !== undefined && Object.keys(options as object).length > 0)) {
-      throw new RangeError(`${name} with a locale or options needs Intl; see docs/guides/handlers/javascript-runtime.md`);
+      throw new RangeError(`${name} with a locale or options needs Intl; see docs/reference/runtimes.md`);
     }
     return run(this, values[0]);
   });

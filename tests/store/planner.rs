@@ -42,7 +42,8 @@ async fn populated() -> &'static TestStore {
         .await
 }
 
-/// Fills the slots of one of the store's statements for the table `schema.outbox`, with the fragments of a database's folder.
+/// Fills the slots of one of the store's statements for the table `schema.outbox`, with a
+/// database's own fragments and the shared ones.
 pub fn filled(text: &str, database: &str, schema: &str) -> String {
     let value = |slot: &str| match slot {
         "table" => Some(format!("{schema}.outbox")),
@@ -56,11 +57,12 @@ pub fn filled(text: &str, database: &str, schema: &str) -> String {
         "is_first_attempt" => Some("(attempts = 0 and reason is null)".into()),
         only_on_citus if only_on_citus.ends_with("tenant") => Some(String::new()),
         _ => {
-            let fragment = std::fs::read_to_string(format!(
-                "{}/src/{database}/sql/fragments/{slot}.sql",
-                env!("CARGO_MANIFEST_DIR")
-            ));
-            Some(filled(&fragment.ok()?, database, schema))
+            let read = |folder: &str| {
+                let path = format!("{}/src/{folder}/sql/fragments/{slot}.sql", env!("CARGO_MANIFEST_DIR"));
+                std::fs::read_to_string(path).ok()
+            };
+            let fragment = read(database).or_else(|| read("database"))?;
+            Some(filled(&fragment, database, schema))
         }
     };
     let mut parts = text.split('{');

@@ -3,6 +3,9 @@
 //!
 //! A statement's field has the name of its file, which is in the folder of its subject in the
 //! database's `sql/`. `sql/fragments/` has the fragments, which are named after their slots.
+//!
+//! SQL that is the same in several databases is in `database/sql/` instead. There, `{$1}` is the
+//! first parameter and `{now}` is the current time.
 
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
@@ -116,27 +119,31 @@ macro_rules! with_common_names {
             "sql/keys": keys key_wait key_backlog spaced ordered_topics skip_key pause_key
                 resume_key;
             "sql/follow_ups": originals;
-            "sql/checkpoints": checkpoint;
             "sql/cancellations": cancellations cancelled descendants spared cancel_remove
                 cancel_free_keys cancel_expire cancel_record cancel_forget;
             "sql/messages": list show listed statuses history payloads dedup_keys copies untried
                 set_payload redrive take_back retry_now;
             "sql/search": has_key_index;
             "sql/replay": replay_facts oldest_delivery insert_copies;
-            "sql/endpoints": endpoint_show endpoint_list endpoint_of_tenants endpoint_targets
-                endpoint_repaired endpoint_deliveries endpoint_counts endpoint_add endpoint_update
-                endpoint_rotate endpoint_disable endpoint_enable endpoint_delete endpoint_health
-                endpoint_publish;
-            "sql/schedules": schedules register_schedule record_tick publish_tick;
-            "sql/shared_limits": read_limit add_limit write_limit;
-            "sql/control": pause resume stamp stamps timed_stamps unstamp;
+            "sql/endpoints": endpoint_list endpoint_of_tenants endpoint_targets endpoint_repaired
+                endpoint_deliveries endpoint_counts endpoint_add endpoint_update endpoint_rotate
+                endpoint_health endpoint_publish;
+            "sql/schedules": schedules register_schedule publish_tick;
+            "sql/shared_limits": read_limit;
+            "sql/control": timed_stamps;
             "sql/stats": stats waits tallies;
             "sql/audit_log": keep interventions;
             "sql/retention": kept finished_page purge_ids purge_replacements;
-            "sql/erasure": erase counted_causes erase_cause erase_filter erase_endpoint_errors
-                erase_keys erase_replacements;
+            "sql/erasure": erase erase_endpoint_errors erase_keys erase_replacements;
             "sql/schema": applied;
             "sql/connection": ping;
+            "../database/sql/checkpoints": checkpoint;
+            "../database/sql/endpoints": endpoint_show endpoint_disable endpoint_enable
+                endpoint_delete;
+            "../database/sql/schedules": record_tick;
+            "../database/sql/shared_limits": add_limit write_limit;
+            "../database/sql/control": pause resume stamp stamps unstamp;
+            "../database/sql/erasure": counted_causes erase_cause erase_filter;
         }
     };
 }
@@ -165,9 +172,13 @@ macro_rules! include_statements {
 
 /// Declares a database's `Statements`, with one field for each file that it names. They dereference
 /// to the common ones.
+///
+/// `instead_of_shared` lists the database's own versions of common statements that only the other
+/// databases share.
 macro_rules! statements {
     (
         $($folder:literal: $($name:ident)*;)*
+        $(instead_of_shared { $($own:tt)* })?
     ) => {
         use $crate::statement::CommonStatements;
 
@@ -182,6 +193,7 @@ macro_rules! statements {
 
                 let names = ::std::sync::Arc::new(names.clone());
                 let common = with_common_names!(include_statements names CommonStatements {});
+                $(let common = include_statements!(names CommonStatements { ..common } $($own)*);)?
                 include_statements!(names Statements { common } $($folder: $($name)*;)*)
             }
         }

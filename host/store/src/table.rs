@@ -56,6 +56,10 @@ const MYSQL_LINEAGE: [(&str, &str); 9] = [
     ("series_record", "concat({series_id}, ' ', {original_key}, ' series')"),
 ];
 
+/// The slots for the parameters of the statements in `database/sql/`, each with its placeholder on
+/// MySQL and SQLite. On PostgreSQL, the placeholder is the slot's name.
+const PARAMETERS: [(&str, &str); 3] = [("$1", "?1"), ("$2", "?2"), ("$3", "?3")];
+
 /// The words that PostgreSQL 15 to 18 or PL/pgSQL reserve in some way, so that a name needs quotes.
 const POSTGRES_KEYWORDS: &str = include_str!("postgres/keywords.txt");
 
@@ -90,10 +94,13 @@ impl Names {
         names.set("endpoint_index_literal", literal(&qualified(&table.derived("by_endpoint"))));
         names.set("wake_literal", literal(&format!("{}()", qualified(&table.derived("wake")))));
         names.set("channel_literal", literal(&table.channel()));
+        names.set_fragment("now", "now()");
+        PARAMETERS.into_iter().for_each(|(slot, _)| names.set_fragment(slot, slot));
         fragments!(names, "postgres/sql/fragments":
             summary endpoint_columns not_cancelled next_history lease claimed pass_slot
-            lease_horizon lane_start key_of unfinished history_if_few failing_since snapshot_age);
+            lease_horizon lane_start key_of unfinished failing_since snapshot_age);
         fragments!(names, "postgres/sql/search": scan);
+        fragments!(names, "database/sql/fragments": history_if_few);
         names.set_fragment(
             "is_waiting_replay",
             r#"({is_first_attempt} and history::jsonb @> '[{"result": "delivered"}]')"#,
@@ -119,6 +126,8 @@ impl Names {
         for check in ["topic_check", "key_check", "dedup_key_check", "payload_check", "headers_check", "row_check"] {
             names.set(check, backquoted(&table.derived(check)));
         }
+        names.set_fragment("now", "utc_timestamp(6)");
+        PARAMETERS.into_iter().for_each(|(slot, placeholder)| names.set_fragment(slot, placeholder));
         fragments!(names, "mysql/sql/fragments":
             summary endpoint_columns not_cancelled last_entry failing_since names_ancestor);
         names.set_fragment(
@@ -155,6 +164,9 @@ impl Names {
         // Triggers run in the application's SQLite, which may be too old for `unixepoch`.
         names.set("now_ms", "cast(round((julianday('now') - 2440587.5) * 86400000) as integer)");
         names.set("now", "cast(round(unixepoch('now', 'subsec') * 1000) as integer)");
+        PARAMETERS.into_iter().for_each(|(slot, placeholder)| names.set_fragment(slot, placeholder));
+        // It differs from `{control}` only on Citus.
+        names.set_fragment("control_everywhere", "{control}");
         names.set_fragment(
             "is_waiting_replay",
             r#"({is_first_attempt} and instr(history, '"result":"delivered"') > 0)"#,
@@ -162,8 +174,9 @@ impl Names {
         names.set("random_base64", [SQLITE_RANDOM_DIGIT; 32].join("\n        || "));
         names.set("key_index_name", literal(&table.derived("by_key")));
         fragments!(names, "sqlite/sql/fragments":
-            unfinished history_if_few failing_since summary endpoint_columns not_cancelled
-            next_history lease claimed topics_of_copies lease_horizon);
+            unfinished failing_since summary endpoint_columns not_cancelled next_history lease
+            claimed topics_of_copies lease_horizon);
+        fragments!(names, "database/sql/fragments": history_if_few);
         Ok(names)
     }
 

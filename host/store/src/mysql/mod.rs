@@ -39,14 +39,20 @@ crate::statement::statements! {
     "sql/keys": add_keys lock_keys free_keys forget_keys depth has_turn due write_turns
         first_waiting read_messages read_held held_first_attempts hold let_go unorder unorder_keys;
     "sql/follow_ups": publish_draft publish_copies new_copy copy_dedup_key free_dedup_keys;
-    "sql/checkpoints": save saved;
     "sql/messages": discard choose lock purge;
     "sql/search": scan scope matches matches_recipient has_header contains;
     "sql/replay": requeue;
     "sql/stats": add_tallies span few_messages phases undelivered;
     "sql/retention": finished old_replacements;
-    "sql/schema": versions record enable_features lock_migrations catalog procedure_comment
-        record_revision recorded_revision copy_grants;
+    "sql/schema": versions record lock_migrations catalog procedure_comment record_revision
+        recorded_revision copy_grants;
     "sql/diagnostics": doctor_server oldest_snapshot;
     "sql/connection": identity session require_writable;
+    "../database/sql/checkpoints": save saved;
+    "../database/sql/schema": enable_features;
+
+    instead_of_shared {
+        "sql/shared_limits": add_limit;
+        "sql/control": pause resume stamp stamps unstamp;
+    }
 }

@@ -47,18 +47,19 @@ crate::statement::statements! {
     "sql/keys": read_turns write_turns held_first_attempts free_discarded unorder;
     "sql/follow_ups": publish_drafts publish_copies;
     "sql/checkpoints": save saved forget_checkpoints requeue_checkpoints;
-    "sql/cancellations": long_lease;
     "sql/messages": discard;
     "sql/search": scan scan_failures;
     "sql/replay": requeue;
     "sql/endpoints": endpoints_hidden;
     "sql/stats": add_tallies;
     "sql/retention": purge_delivered purge_dead vacuum vacuum_pages;
-    "sql/schema": versions record enable_features outdated catalog columns details routine_settings
-        endpoint_index endpoint_index_invalid key_index was_emptied payload_is_bytea error_chars_max
-        repair_rows sequence advance_sequence;
+    "sql/schema": versions record outdated catalog columns details routine_settings endpoint_index
+        endpoint_index_invalid key_index was_emptied payload_is_bytea error_chars_max repair_rows
+        sequence advance_sequence;
     "sql/diagnostics": doctor_server doctor_table oldest_snapshot row_security unpublished_columns
         relays lacks_privilege;
+    "../database/sql/cancellations": long_lease;
+    "../database/sql/schema": enable_features;
 }
 
 impl Statements {

@@ -25,14 +25,16 @@ crate::statement::statements! {
     "sql/keys": add_keys forget_keys read_turns write_turns held_first_attempts hold let_go unorder
         unorder_keys;
     "sql/follow_ups": publish_drafts publish_copies free_dedup_keys;
-    "sql/checkpoints": save saved forget_checkpoints requeue_checkpoints;
-    "sql/cancellations": long_lease;
+    "sql/checkpoints": forget_checkpoints requeue_checkpoints;
     "sql/messages": list_undelivered backlog discard;
     "sql/search": scan;
     "sql/replay": requeue;
     "sql/stats": add_tallies;
     "sql/retention": purge_delivered purge_dead;
     "sql/erasure": truncate_wal;
-    "sql/schema": versions record enable_features outdated catalog columns endpoint_index key_index;
+    "sql/schema": versions record outdated catalog columns endpoint_index key_index;
     "sql/diagnostics": doctor_server;
+    "../database/sql/checkpoints": save saved;
+    "../database/sql/cancellations": long_lease;
+    "../database/sql/schema": enable_features;
 }

@@ -1,0 +1,6 @@
+-- The stamps of one kind: $1 the start of their keys.
+-- MySQL has its own version.
+select c.key
+from {control} as c
+where c.topic = ''
+    and substr(c.key, 1, length({$1})) = {$1}

@@ -1,0 +1,3 @@
+-- Deletes an endpoint: $1 ID.
+delete from {endpoints}
+where id = {$1}

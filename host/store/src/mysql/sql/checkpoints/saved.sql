@@ -1,6 +1,0 @@
--- Returns the checkpoint of a message, and no row if its lease is lost: ?1 id, ?2 lease id.
-select checkpoint
-from {table}
-where id = ?1
-    and lease_id = ?2
-    and state = 'processing'

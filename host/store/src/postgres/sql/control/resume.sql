@@ -1,5 +1,0 @@
--- Ends the pause of topic $1.
-delete from {control_everywhere} as c
-where c.topic = $1
-    and c.key = ''
-    and c.paused_at is not null

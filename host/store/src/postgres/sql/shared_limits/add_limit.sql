@@ -1,4 +1,0 @@
--- Adds a shared limit, unless another relay has: $1 name, $2 state.
-insert into {limits} (name, revision, relay_shares)
-values ($1, 1, $2)
-on conflict do nothing

@@ -1,5 +1,0 @@
--- Stops the claiming of topic ?1; changes nothing if it is stopped already.
-insert into {control} as c (topic, key, paused_at)
-values (?1, '', {now})
-on conflict (topic, key) do update set paused_at = excluded.paused_at
-where c.paused_at is null

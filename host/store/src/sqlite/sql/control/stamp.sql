@@ -1,4 +1,0 @@
--- Adds a stamp, such as that of an environment or a proven version: ?1 its key.
-insert into {control} (topic, key)
-values ('', ?1)
-on conflict do nothing

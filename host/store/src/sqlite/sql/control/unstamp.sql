@@ -1,5 +1,0 @@
--- Deletes the stamps of one kind: ?1 the start of their keys, ?2 the key to keep.
-delete from {control}
-where topic = ''
-    and substr(key, 1, length(?1)) = ?1
-    and key <> ?2

@@ -1,3 +1,0 @@
--- The causes in the rollups, of any age.
-select distinct cause
-from {tallies}

@@ -72,7 +72,7 @@ async fn peoples_queries_on_postgres_do_not_read_delivered_messages() {
     store.execute("vacuum analyze outbox").await.unwrap();
     let mut connection = store.postgres_connection().await;
     prepare(&mut connection, "stats (bigint)", include_str!("../../host/store/src/postgres/sql/stats/stats.sql")).await;
-    let list = include_str!("../../host/store/src/postgres/sql/messages/list.sql");
+    let list = include_str!("../../host/store/src/postgres/sql/messages/list_messages.sql");
     prepare(&mut connection, "list (text, text, text, uuid, bigint)", list).await;
     set(&mut connection, "plan_cache_mode", "force_custom_plan").await;
 

@@ -7,9 +7,9 @@ use crate::planner::{
     CLAIM, CLAIM_HEAD, Cost, DUE_TOPICS, FROM_START, RELEASE, RENEW, SETTLE, SETTLE_HEAD, prepare, rows, set, settles,
 };
 
-const READ_TURNS: &str = include_str!("../../host/store/src/postgres/sql/keys/read_turns.sql");
-const READ_TURNS_HEAD: &str = "read_turns (text[], bigint, bigint, boolean, bigint, boolean)";
-const WRITE_TURNS: &str = include_str!("../../host/store/src/postgres/sql/keys/write_turns.sql");
+const READ_KEY_SLOTS: &str = include_str!("../../host/store/src/postgres/sql/keys/read_key_slots.sql");
+const READ_KEY_SLOTS_HEAD: &str = "read_key_slots (text[], bigint, bigint, boolean, bigint, boolean)";
+const WRITE_KEY_SLOTS: &str = include_str!("../../host/store/src/postgres/sql/keys/write_key_slots.sql");
 const CLAIM_BY_KEY: &str = include_str!("../../host/store/src/postgres/sql/delivery/claim_by_key.sql");
 const CLAIM_BY_KEY_HEAD: &str =
     "claim_by_key (text[], bigint[], bigint, bigint, bigint, bigint, bigint, boolean[], boolean, bigint[], uuid[])";
@@ -19,8 +19,8 @@ const SETTLE_DELETE_KEYLESS: &str =
     include_str!("../../host/store/src/postgres/sql/delivery/settle_delete_keyless.sql");
 const SETTLE_UPDATE_KEYLESS: &str =
     include_str!("../../host/store/src/postgres/sql/delivery/settle_update_keyless.sql");
-const FREE_DISCARDED: &str = include_str!("../../host/store/src/postgres/sql/keys/free_discarded.sql");
-const UNORDER: &str = include_str!("../../host/store/src/postgres/sql/keys/unorder.sql");
+const FREE_DISCARDED_SLOTS: &str = include_str!("../../host/store/src/postgres/sql/keys/free_discarded_slots.sql");
+const UNHOLD_TOPIC: &str = include_str!("../../host/store/src/postgres/sql/keys/unhold_topic.sql");
 
 /// Many messages are held for keys that are blocked or rest, beside keys that go on.
 #[tokio::test]
@@ -46,12 +46,12 @@ async fn a_claim_by_key_reads_no_held_message() {
         store.execute(statement).await.expect("analyze");
     }
     let mut connection = store.postgres_connection().await;
-    prepare(&mut connection, READ_TURNS_HEAD, READ_TURNS).await;
-    prepare(&mut connection, "write_turns (text)", WRITE_TURNS).await;
+    prepare(&mut connection, READ_KEY_SLOTS_HEAD, READ_KEY_SLOTS).await;
+    prepare(&mut connection, "write_key_slots (text)", WRITE_KEY_SLOTS).await;
     prepare(&mut connection, CLAIM_BY_KEY_HEAD, CLAIM_BY_KEY).await;
 
     for is_ordered in [true, false] {
-        let write = write_turns(&mut connection, is_ordered).await;
+        let write = write_key_slots(&mut connection, is_ordered).await;
         let claim = format!(
             "execute claim_by_key ('{{busy}}', '{{16}}', 30000, 1048576, 4294967295, 200, 5, '{{{is_ordered}}}', false, {FROM_START})"
         );
@@ -59,7 +59,8 @@ async fn a_claim_by_key_reads_no_held_message() {
             set(&mut connection, "plan_cache_mode", cache).await;
             for _ in 0..7 {
                 let (cost, plan) =
-                    Cost::of(&mut connection, &executes(READ_TURNS_HEAD, "'{busy}', 200, 16, true, 2, false")).await;
+                    Cost::of(&mut connection, &executes(READ_KEY_SLOTS_HEAD, "'{busy}', 200, 16, true, 2, false"))
+                        .await;
                 // The claim reads the due messages, and for each of their keys the message that has the turn and the
                 // first that waits.
                 cost.assert_reads_at_most(700.0, &plan);
@@ -83,7 +84,7 @@ async fn a_claim_by_key_reads_no_held_message() {
 }
 
 /// Gives the first message of each free key its turn.
-async fn write_turns(connection: &mut PgConnection, is_ordered: bool) -> String {
+async fn write_key_slots(connection: &mut PgConnection, is_ordered: bool) -> String {
     let turns = if is_ordered { "'{}'::uuid[]" } else { "array[first.id]" };
     let keys = format!(
         "select json_agg(json_build_object(
@@ -96,7 +97,7 @@ async fn write_turns(connection: &mut PgConnection, is_ordered: bool) -> String 
          ) as first"
     );
     let keys: String = sqlx::query_scalar(sqlx::AssertSqlSafe(keys)).fetch_one(connection).await.unwrap();
-    format!("execute write_turns ('{keys}')")
+    format!("execute write_key_slots ('{keys}')")
 }
 
 /// Most of the key's messages were let go before.
@@ -115,12 +116,12 @@ async fn letting_messages_go_reads_only_those_that_are_still_held() {
     store.execute(&fill).await.expect("fill the tables");
     store.execute("vacuum analyze outbox").await.expect("analyze");
     let mut connection = store.postgres_connection().await;
-    prepare(&mut connection, "unorder (text, bigint)", UNORDER).await;
+    prepare(&mut connection, "unhold_topic (text, bigint)", UNHOLD_TOPIC).await;
 
     for cache in ["auto", "force_generic_plan", "force_custom_plan"] {
         set(&mut connection, "plan_cache_mode", cache).await;
         for _ in 0..7 {
-            let (cost, plan) = Cost::of(&mut connection, "execute unorder ('busy', 1000)").await;
+            let (cost, plan) = Cost::of(&mut connection, "execute unhold_topic ('busy', 1000)").await;
             // Each message is found, locked and changed.
             cost.assert_reads_at_most(3100.0, &plan);
         }
@@ -155,7 +156,7 @@ async fn the_end_of_turns_reads_only_their_keys() {
     let mut connection = store.postgres_connection().await;
     prepare(&mut connection, SETTLE_HEAD, SETTLE).await;
     prepare(&mut connection, SETTLE_DELETE_HEAD, SETTLE_DELETE).await;
-    prepare(&mut connection, "free_discarded (uuid[])", FREE_DISCARDED).await;
+    prepare(&mut connection, "free_discarded_slots (uuid[])", FREE_DISCARDED_SLOTS).await;
     let arguments: (String, String, String) = sqlx::query_as(
         "select
              string_agg(quote_literal(a.text), ', ' order by a.place),
@@ -180,7 +181,7 @@ async fn the_end_of_turns_reads_only_their_keys() {
     for cache in ["auto", "force_generic_plan", "force_custom_plan"] {
         set(&mut connection, "plan_cache_mode", cache).await;
         for (statement, arguments) in
-            [("settle", &arguments.0), ("settle_delete", &arguments.1), ("free_discarded", &arguments.2)]
+            [("settle", &arguments.0), ("settle_delete", &arguments.1), ("free_discarded_slots", &arguments.2)]
         {
             for _ in 0..7 {
                 let (cost, plan) = Cost::of(&mut connection, &format!("execute {statement} ({arguments})")).await;
@@ -205,12 +206,12 @@ async fn new_keys_are_not_compared_each_with_each() {
     store.execute("vacuum analyze outbox").await.expect("analyze");
     let mut connection = store.postgres_connection().await;
     plan_as_a_relay(&mut connection).await;
-    prepare(&mut connection, READ_TURNS_HEAD, READ_TURNS).await;
-    prepare(&mut connection, "write_turns (text)", WRITE_TURNS).await;
+    prepare(&mut connection, READ_KEY_SLOTS_HEAD, READ_KEY_SLOTS).await;
+    prepare(&mut connection, "write_key_slots (text)", WRITE_KEY_SLOTS).await;
     prepare(&mut connection, SETTLE_DELETE_HEAD, SETTLE_DELETE).await;
 
-    let write = write_turns(&mut connection, true).await;
-    for execute in [&executes(READ_TURNS_HEAD, "'{busy}', 1000, 1000, true, 1, false"), &write] {
+    let write = write_key_slots(&mut connection, true).await;
+    for execute in [&executes(READ_KEY_SLOTS_HEAD, "'{busy}', 1000, 1000, true, 1, false"), &write] {
         let (cost, plan) = Cost::of(&mut connection, execute).await;
         assert!(cost.keys_read <= 4000.0 && cost.mismatches <= 1000.0, "{cost:?}:\n{plan:#}");
     }
@@ -247,11 +248,11 @@ async fn a_plan_made_for_an_empty_table_is_right_for_a_full_one() {
         (CLAIM_HEAD, "'{busy}', '{100}', 30000, 1048576, 4294967295, false"),
         (CLAIM_BY_KEY_HEAD, "'{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{true}', false"),
         (CLAIM_BY_KEY_HEAD, "'{busy}', '{100}', 30000, 1048576, 4294967295, 200, 5, '{false}', false"),
-        (READ_TURNS_HEAD, "'{busy}', 200, 16, true, 2, false"),
+        (READ_KEY_SLOTS_HEAD, "'{busy}', 200, 16, true, 2, false"),
     ];
     prepare(&mut claims, CLAIM_HEAD, CLAIM).await;
     prepare(&mut claims, CLAIM_BY_KEY_HEAD, CLAIM_BY_KEY).await;
-    prepare(&mut claims, READ_TURNS_HEAD, READ_TURNS).await;
+    prepare(&mut claims, READ_KEY_SLOTS_HEAD, READ_KEY_SLOTS).await;
     for (head, arguments) in claiming {
         Cost::of(&mut claims, &executes(head, arguments)).await;
     }
@@ -316,8 +317,8 @@ async fn holding_the_backlogs_of_some_keys_reads_no_others() {
     let store = TestStore::postgres().await;
     let mut connection = store.postgres_connection().await;
     plan_as_a_relay(&mut connection).await;
-    prepare(&mut connection, "write_turns (text)", WRITE_TURNS).await;
-    Cost::of(&mut connection, "execute write_turns ('[]')").await;
+    prepare(&mut connection, "write_key_slots (text)", WRITE_KEY_SLOTS).await;
+    Cost::of(&mut connection, "execute write_key_slots ('[]')").await;
     let fill = format!(
         "begin;
          set local session_replication_role = replica;
@@ -336,7 +337,7 @@ async fn holding_the_backlogs_of_some_keys_reads_no_others() {
          ) as k";
     let changes: String = sqlx::query_scalar(changes).fetch_one(&mut connection).await.unwrap();
 
-    let (cost, plan) = Cost::of(&mut connection, &format!("execute write_turns ('{changes}')")).await;
+    let (cost, plan) = Cost::of(&mut connection, &format!("execute write_key_slots ('{changes}')")).await;
 
     // Each of the 90 messages is read to lock it and to change it.
     cost.assert_reads_at_most(200.0, &plan);
@@ -365,7 +366,7 @@ async fn polls_and_claims_skip_the_old_versions_of_a_busy_key() {
     let since_2020 = "'{1577836800000000}'";
     for (head, text, arguments) in [
         ("due (text[])", DUE_TOPICS, "'{busy}'"),
-        (READ_TURNS_HEAD, READ_TURNS, "'{busy}', 200, 16, true, 2, false"),
+        (READ_KEY_SLOTS_HEAD, READ_KEY_SLOTS, "'{busy}', 200, 16, true, 2, false"),
         (CLAIM_BY_KEY_HEAD, CLAIM_BY_KEY, "'{busy}', '{1}', 30000, 1048576, 4294967295, 200, 5, '{false}', false"),
     ] {
         prepare(&mut connection, head, text).await;
@@ -384,6 +385,6 @@ async fn plan_as_a_relay(connection: &mut PgConnection) {
 
 /// The EXECUTE text of a statement that was prepared with `head`.
 fn executes(head: &str, arguments: &str) -> String {
-    let free_keys = if head == READ_TURNS_HEAD { ", '{0}', '{true}'" } else { "" };
+    let free_keys = if head == READ_KEY_SLOTS_HEAD { ", '{0}', '{true}'" } else { "" };
     format!("execute {} ({arguments}, {FROM_START}{free_keys})", head.split(' ').next().unwrap_or_default())
 }

@@ -53,7 +53,7 @@ async fn of_postgres(options: &StoreOptions, query: &str, rows_max: usize) -> Re
 async fn of_mysql(options: &StoreOptions, query: &str, rows_max: usize) -> Result<Names, StoreError> {
     let mut connection = mysql::connector(options)?.open().await?.connection;
     let ms = options.statement_timeout.as_millis();
-    // As in session.sql, the variable keeps a proxy from lending this session to another client.
+    // As in set_up_session.sql, the variable keeps a proxy from lending this session to another client.
     let settings = format!(
         "set @outboxd_session = 1; set session transaction read only; set sql_select_limit = {rows_max} \
          /*!80000 , max_execution_time = {ms} */ /*M! , max_statement_time = {ms} / 1000 */"

@@ -105,15 +105,15 @@ impl BinaryGate {
     }
 }
 
-/// Interprets the result of `saved.sql`, which has no row if the lease is lost.
-pub(crate) fn saved(row: Option<Option<Vec<u8>>>) -> (LeaseStatus, Option<Checkpoint>) {
+/// Interprets the result of `load_checkpoint.sql`, which has no row if the lease is lost.
+pub(crate) fn loaded_checkpoint(row: Option<Option<Vec<u8>>>) -> (LeaseStatus, Option<Checkpoint>) {
     match row {
         Some(column) => (LeaseStatus::Held, column.as_deref().and_then(Checkpoint::from_column)),
         None => (LeaseStatus::Lost, None),
     }
 }
 
-/// Interprets the row count of `save.sql`.
+/// Interprets the row count of `save_checkpoint.sql`.
 pub(crate) fn lease_status(rows: u64) -> LeaseStatus {
     if rows > 0 { LeaseStatus::Held } else { LeaseStatus::Lost }
 }

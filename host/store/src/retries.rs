@@ -109,7 +109,7 @@ pub(crate) fn past(is_first: bool, last_entry: Option<&str>, times: Times) -> Pr
 }
 
 from_row! {
-    /// A row of `sleepers.sql`.
+    /// A row of `delayed_messages.sql`.
     pub(crate) struct SleeperRow {
         pub(crate) id: Text,
         pub(crate) due_us: i64,

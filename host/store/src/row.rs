@@ -133,7 +133,7 @@ from_row! {
     pub(crate) struct HeldRow<Id> {
         id: Id,
         lease_id: Id,
-        /// Whether the message has a key; only held.sql returns it.
+        /// Whether the message has a key; only still_leased.sql returns it.
         keyed: bool = false,
     }
 }

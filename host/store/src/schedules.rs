@@ -47,7 +47,7 @@ pub struct StoredSchedule {
     pub last_tick_ms: Option<i64>,
 }
 
-/// A row of `schedules.sql`: the time, and a schedule unless the table is empty.
+/// A row of `list_schedules.sql`: the time, and a schedule unless the table is empty.
 pub(crate) type ScheduleRow = (i64, Option<Text>, Option<Text>, Option<i64>, Option<i64>);
 
 impl StoredSchedules {

@@ -103,8 +103,8 @@ insert into {versions} (version, works_with)
 select 7, 7 where not exists (select 1 from {versions});
 ";
 
-/// Fills the slots of `record.sql`.
-fn record(record: &Statement, version: i64, works_with: i64) -> Arc<str> {
+/// Fills the slots of `record_migration.sql`.
+fn record_migration(record: &Statement, version: i64, works_with: i64) -> Arc<str> {
     record.with([("version", version.to_string()), ("works_with", works_with.to_string())])
 }
 
@@ -116,7 +116,9 @@ pub(crate) fn records(
     is_new: bool,
 ) -> String {
     let applied = migrations.iter().filter(|migration| versions.contains(&migration.version));
-    applied.map(|one| format!("{};\n", record(sql, one.version, one.works_with_after(is_new)).trim_end())).collect()
+    applied
+        .map(|one| format!("{};\n", record_migration(sql, one.version, one.works_with_after(is_new)).trim_end()))
+        .collect()
 }
 
 /// Prints the migrations of a database that runs them in one transaction.

@@ -116,34 +116,37 @@ macro_rules! with_common_names {
         $crate::statement::$apply! {
             $($arguments)*
             "sql/delivery": release_successors;
-            "sql/keys": keys key_wait key_backlog spaced ordered_topics skip_key pause_key
-                resume_key;
-            "sql/follow_ups": originals;
-            "sql/cancellations": cancellations cancelled descendants spared cancel_remove
-                cancel_free_keys cancel_expire cancel_record cancel_forget;
-            "sql/messages": list show listed statuses history payloads dedup_keys copies untried
-                set_payload redrive take_back retry_now;
+            "sql/keys": list_keys key_wait key_backlog rate_limited_topics topics_with_keys skip_key
+                pause_key resume_key;
+            "sql/follow_ups": stable_id_sources;
+            "sql/cancellations": list_cancellations cancelled_ids cancelled_descendants
+                replaced_past_max_wait delete_cancelled free_cancelled_keys expire_cancelled
+                record_cancellations delete_cancellations;
+            "sql/messages": list_messages show_message messages_with_last_attempt statuses histories
+                payloads dedup_keys find_copies unattempted_messages set_payload redrive
+                undo_redrive retry_now;
             "sql/search": has_key_index;
-            "sql/replay": replay_facts oldest_delivery insert_copies;
-            "sql/endpoints": endpoint_list endpoint_of_tenants endpoint_targets endpoint_repaired
-                endpoint_deliveries endpoint_counts endpoint_add endpoint_update endpoint_rotate
-                endpoint_health endpoint_publish;
-            "sql/schedules": schedules register_schedule publish_tick;
+            "sql/replay": replay_facts oldest_delivery insert_replay_copies;
+            "sql/endpoints": list_endpoints endpoints_of_tenants endpoints_with_secrets
+                endpoints_to_resume endpoint_deliveries endpoint_counts add_endpoint update_endpoint
+                rotate_endpoint_secret record_endpoint_health publish_endpoint_message;
+            "sql/schedules": list_schedules register_schedule publish_tick;
             "sql/shared_limits": read_limit;
-            "sql/control": timed_stamps;
-            "sql/stats": stats waits tallies;
-            "sql/audit_log": keep interventions;
-            "sql/retention": kept finished_page purge_ids purge_replacements;
-            "sql/erasure": erase erase_endpoint_errors erase_keys erase_replacements;
-            "sql/schema": applied;
+            "sql/control": list_markers_with_time;
+            "sql/stats": stats topic_waits read_rollups;
+            "sql/audit_log": write_audit_entry list_audit_entries;
+            "sql/retention": delivered_age_and_size finished_page purge_ids purge_replace_keys;
+            "sql/erasure": erase_messages erase_endpoint_errors erase_keys erase_replace_keys;
+            "sql/schema": schema_version;
             "sql/connection": ping;
-            "../database/sql/checkpoints": checkpoint;
-            "../database/sql/endpoints": endpoint_show endpoint_disable endpoint_enable
-                endpoint_delete;
+            "../database/sql/checkpoints": show_checkpoint;
+            "../database/sql/endpoints": show_endpoint disable_endpoint enable_endpoint
+                delete_endpoint;
             "../database/sql/schedules": record_tick;
             "../database/sql/shared_limits": add_limit write_limit;
-            "../database/sql/control": pause resume stamp stamps unstamp;
-            "../database/sql/erasure": counted_causes erase_cause erase_filter;
+            "../database/sql/control": pause_topic resume_topic add_marker list_markers
+                delete_markers;
+            "../database/sql/erasure": rollup_causes erase_rollup_cause erase_audit_description;
         }
     };
 }

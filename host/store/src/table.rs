@@ -97,8 +97,9 @@ impl Names {
         names.set_fragment("now", "now()");
         PARAMETERS.into_iter().for_each(|(slot, _)| names.set_fragment(slot, slot));
         fragments!(names, "postgres/sql/fragments":
-            summary endpoint_columns not_cancelled next_history lease claimed pass_slot
-            lease_horizon lane_start key_of unfinished failing_since snapshot_age);
+            summary_columns endpoint_columns not_cancelled next_history set_lease claimed_columns
+            pass_slot lease_horizon lane_start from_key_row unfinished_messages failing_since
+            snapshot_age);
         fragments!(names, "postgres/sql/search": scan);
         fragments!(names, "database/sql/fragments": history_if_few);
         names.set_fragment(
@@ -129,7 +130,8 @@ impl Names {
         names.set_fragment("now", "utc_timestamp(6)");
         PARAMETERS.into_iter().for_each(|(slot, placeholder)| names.set_fragment(slot, placeholder));
         fragments!(names, "mysql/sql/fragments":
-            summary endpoint_columns not_cancelled last_entry failing_since names_ancestor);
+            summary_columns endpoint_columns not_cancelled last_history_entry failing_since
+            descends_from_ids);
         names.set_fragment(
             "is_waiting_replay",
             r#"({is_first_attempt} and json_contains(history, '{"result": "delivered"}'))"#,
@@ -174,8 +176,8 @@ impl Names {
         names.set("random_base64", [SQLITE_RANDOM_DIGIT; 32].join("\n        || "));
         names.set("key_index_name", literal(&table.derived("by_key")));
         fragments!(names, "sqlite/sql/fragments":
-            unfinished failing_since summary endpoint_columns not_cancelled next_history lease
-            claimed topics_of_copies lease_horizon);
+            unfinished_messages failing_since summary_columns endpoint_columns not_cancelled
+            next_history set_lease claimed_columns topics_of_copies lease_horizon);
         fragments!(names, "database/sql/fragments": history_if_few);
         Ok(names)
     }

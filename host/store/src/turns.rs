@@ -10,7 +10,7 @@ use crate::from_row::from_row;
 use crate::key_updates::{KeyUpdate, StoredKey};
 
 /// A key that has been free for a second is paused if its next message is locked: briefly at first, since most locks end at
-/// once. The free keys are read oldest first, so many such keys would hide all others. `write_turns.sql` has the same for
+/// once. The free keys are read oldest first, so many such keys would hide all others. `write_key_slots.sql` has the same for
 /// PostgreSQL. Milliseconds, and the pause's cause.
 pub(crate) const LOCKED_KEY: (i64, [i64; 2], &str) = (1000, [100, 2000], "locked");
 

@@ -5,7 +5,7 @@ use crate::backend::TestStore;
 
 macro_rules! statement {
     ($database:literal, $name:literal) => {
-        include_str!(concat!("../../../host/store/src/", $database, "/sql/endpoints/endpoint_", $name, ".sql"))
+        include_str!(concat!("../../../host/store/src/", $database, "/sql/endpoints/", $name, ".sql"))
             .replace("{endpoint_columns}", "url")
             .replace("{endpoints}", "outbox_endpoints")
             .replace("{table}", "outbox")
@@ -16,7 +16,8 @@ macro_rules! statement {
 #[ignore = "needs PostgreSQL"]
 async fn postgres_reads_only_the_rows_that_it_returns() {
     let store = TestStore::postgres().await;
-    let (tenants, targets) = (statement!("postgres", "of_tenants"), statement!("postgres", "targets"));
+    let (tenants, targets) =
+        (statement!("postgres", "endpoints_of_tenants"), statement!("postgres", "endpoints_with_secrets"));
     let explain = "explain (analyze, costs off, timing off, summary off)";
     let script = format!(
         "set plan_cache_mode = force_generic_plan; set enable_seqscan = off;
@@ -47,9 +48,9 @@ async fn postgres_reads_only_the_rows_that_it_returns() {
 async fn sqlite_searches_an_index_and_sorts_nothing() {
     let store = TestStore::sqlite().await;
     for (select, search) in [
-        (statement!("sqlite", "of_tenants"), "(tenant=?)"),
-        (statement!("sqlite", "targets"), "PRIMARY KEY (id=?)"),
-        (statement!("sqlite", "deliveries"), "outbox_by_endpoint (key=? AND id<?)"),
+        (statement!("sqlite", "endpoints_of_tenants"), "(tenant=?)"),
+        (statement!("sqlite", "endpoints_with_secrets"), "PRIMARY KEY (id=?)"),
+        (statement!("sqlite", "endpoint_deliveries"), "outbox_by_endpoint (key=? AND id<?)"),
     ] {
         let select = select.replace("?1", "'[]'").replace("?2", "'f'").replace("?3", "2").replace("?4", "'acme'");
 
@@ -71,8 +72,8 @@ async fn mysql_reads_only_the_rows_that_it_returns() {
     );
     store.execute(&fill).await.unwrap();
     for (select, value, rows) in [
-        (statement!("mysql", "of_tenants"), "x'74313233'", 10),
-        (statement!("mysql", "targets"), "x'65705f31323334'", 1),
+        (statement!("mysql", "endpoints_of_tenants"), "x'74313233'", 10),
+        (statement!("mysql", "endpoints_with_secrets"), "x'65705f31323334'", 1),
     ] {
         let select = select.replace("?1", value);
         let counted = "show session status where variable_name in ('Handler_read_key', 'Handler_read_next')";

@@ -75,7 +75,7 @@ pub(crate) fn statuses(rows: Vec<StatusRow>) -> Vec<MessageStatus> {
 
 pub(crate) type CheckpointRow = (Option<Vec<u8>>,);
 
-/// Reads the answer to checkpoint.sql. A table of schema 4 lacks the column, and so has no checkpoint.
+/// Reads the answer to show_checkpoint.sql. A table of schema 4 lacks the column, and so has no checkpoint.
 pub(crate) fn checkpoint(answer: Result<Vec<CheckpointRow>, StoreError>) -> Result<Option<Checkpoint>, StoreError> {
     match answer {
         Err(StoreError::Broken(why)) if why.contains("m.checkpoint") => Ok(None),

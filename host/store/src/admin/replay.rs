@@ -83,7 +83,7 @@ pub(crate) fn requeue_json(messages: &[Requeue]) -> String {
     Value::from_iter(messages.iter().map(row)).to_string()
 }
 
-/// The argument of insert_copies.sql on PostgreSQL and SQLite.
+/// The argument of insert_replay_copies.sql on PostgreSQL and SQLite.
 pub(crate) fn copies_json(copies: &[NewCopy]) -> String {
     let row = |copy: &NewCopy| {
         json!({
@@ -98,7 +98,7 @@ pub(crate) fn copies_json(copies: &[NewCopy]) -> String {
     Value::from_iter(copies.iter().map(row)).to_string()
 }
 
-/// Reads the result of requeue_checkpoints.sql. A table of schema 4 lacks the column, and so has no checkpoints.
+/// Reads the result of clear_delivered_checkpoints.sql. A table of schema 4 lacks the column, and so has no checkpoints.
 pub(crate) fn checkpoints_deleted(result: Result<u64, StoreError>) -> Result<(), StoreError> {
     match result {
         Err(StoreError::Broken(why)) if why.contains("checkpoint") => Ok(()),

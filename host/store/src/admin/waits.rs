@@ -44,7 +44,7 @@ fn duration(ms: i64) -> Duration {
 }
 
 impl TopicWaits {
-    /// Reads the result of `waits.sql`.
+    /// Reads the result of `topic_waits.sql`.
     pub(crate) fn from_rows(rows: Vec<(Text, Option<i64>, Option<i64>)>) -> Vec<TopicWaits> {
         let waits = rows.into_iter().map(|(topic, failed_ms, held_ms)| TopicWaits {
             topic: topic.0,

@@ -96,20 +96,20 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn erase(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.change_messages(query!(self.sql().erase, ids)).await
+        self.change_messages(query!(self.sql().erase_messages, ids)).await
     }
 
     async fn environments(&self) -> Result<Vec<String>, StoreError> {
-        let keys: Vec<(Text,)> = self.rows_for(Reader::Claim, query!(self.sql().stamps, STAMP)).await?;
+        let keys: Vec<(Text,)> = self.rows_for(Reader::Claim, query!(self.sql().list_markers, STAMP)).await?;
         Ok(keys.iter().filter_map(|(key,)| Some(key.0.strip_prefix(STAMP)?.strip_suffix('"')?.to_owned())).collect())
     }
 
     async fn stamp(&self, environment: Option<&str>) -> Result<(), StoreError> {
         let key = environment.map(|name| format!("{STAMP}{name}\""));
         if let Some(key) = &key {
-            self.execute(query!(self.sql().stamp, key)).await?;
+            self.execute(query!(self.sql().add_marker, key)).await?;
         }
-        self.execute(query!(self.sql().unstamp, STAMP, key.unwrap_or_default())).await.map(drop)
+        self.execute(query!(self.sql().delete_markers, STAMP, key.unwrap_or_default())).await.map(drop)
     }
 
     fn limits(&self) -> Result<&dyn crate::OutboxLimits, StoreError> {
@@ -133,21 +133,21 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn kept(&self) -> Result<Option<Kept>, StoreError> {
-        self.rows(query!(self.sql().kept)).await.map(Kept::from_rows)
+        self.rows(query!(self.sql().delivered_age_and_size)).await.map(Kept::from_rows)
     }
 
     async fn pause(&self, topic: &str) -> Result<Changed, StoreError> {
         self.check_topic(topic)?;
-        self.execute(query!(self.sql().pause, topic)).await.map(Changed::from_rows)
+        self.execute(query!(self.sql().pause_topic, topic)).await.map(Changed::from_rows)
     }
 
     async fn resume(&self, topic: &str) -> Result<Changed, StoreError> {
-        self.waking(self.execute(query!(self.sql().resume, topic)).await).map(Changed::from_rows)
+        self.waking(self.execute(query!(self.sql().resume_topic, topic)).await).map(Changed::from_rows)
     }
 
     async fn keys(&self, filter: &KeyFilter, limit: u32) -> Result<Vec<KeySummary>, StoreError> {
         let (topic, state) = (filter.topic.as_deref(), filter.state.map(KeyState::as_str));
-        self.key_rows(query!(self.sql().keys, topic, state, limit, KEY_DEPTH_MAX as i64)).await.map(converted)
+        self.key_rows(query!(self.sql().list_keys, topic, state, limit, KEY_DEPTH_MAX as i64)).await.map(converted)
     }
 
     async fn skip_key(&self, topic: &str, key: &str) -> Result<Changed, StoreError> {
@@ -163,11 +163,11 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn spaced(&self) -> Result<Vec<SpacedTopic>, StoreError> {
-        self.rows_for::<SpacedRow>(Reader::Maintenance, query!(self.sql().spaced)).await.map(converted)
+        self.rows_for::<SpacedRow>(Reader::Maintenance, query!(self.sql().rate_limited_topics)).await.map(converted)
     }
 
     async fn ordered_topics(&self) -> Result<Vec<String>, StoreError> {
-        let topics: Vec<(Text,)> = self.rows_for(Reader::Maintenance, query!(self.sql().ordered_topics)).await?;
+        let topics: Vec<(Text,)> = self.rows_for(Reader::Maintenance, query!(self.sql().topics_with_keys)).await?;
         Ok(topics.into_iter().map(|(topic,)| topic.0).collect())
     }
 
@@ -184,7 +184,7 @@ impl<D: Database> OutboxAdmin for D {
     }
 
     async fn schema(&self) -> Result<Schema, StoreError> {
-        Ok(Schema::of(self.rows_for(Reader::Maintenance, query!(self.sql().applied)).await?.pop()))
+        Ok(Schema::of(self.rows_for(Reader::Maintenance, query!(self.sql().schema_version)).await?.pop()))
     }
 
     async fn ping(&self) -> Result<(), StoreError> {
@@ -218,7 +218,7 @@ pub(super) async fn detail(
     id: MessageId,
     bytes_max: i64,
 ) -> Result<Option<MessageDetail>, StoreError> {
-    let mut rows: Vec<DetailRow> = database.rows(query!(database.sql().show, id, bytes_max)).await?;
+    let mut rows: Vec<DetailRow> = database.rows(query!(database.sql().show_message, id, bytes_max)).await?;
     Ok(rows.pop().map(|row| row.detail(bytes_max.unsigned_abs())))
 }
 

@@ -18,7 +18,7 @@ type CancellationRow = (Text, Text, bool, Option<i64>, bool);
 #[async_trait]
 impl<D: Database> Cancellations for D {
     async fn cancellations(&self, limit: u32) -> Result<Vec<(Cancellation, Fate)>, StoreError> {
-        let rows = self.rows_for(Reader::Maintenance, query!(self.sql().cancellations, limit)).await?;
+        let rows = self.rows_for(Reader::Maintenance, query!(self.sql().list_cancellations, limit)).await?;
         let parse = |(topic, key, is_undelivered, delivered_at_ms, was_handled): CancellationRow| {
             let fate = match delivered_at_ms {
                 _ if is_undelivered => Fate::Undelivered,
@@ -40,7 +40,7 @@ impl<D: Database> Cancellations for D {
         let series_key =
             |one: &Cancellation| if let Kind::Series { key } = &one.kind { Some(key.clone()) } else { None };
         let keys = Vec::from_iter(BTreeSet::from_iter(of.iter().filter_map(series_key)));
-        let search = query!(self.sql().descendants, topics(of), ids, keys, dead_since_ms.map(|ms| ms.max(0)));
+        let search = query!(self.sql().cancelled_descendants, topics(of), ids, keys, dead_since_ms.map(|ms| ms.max(0)));
         let parse = |(topic, id, is_dead, stored): (Text, Text, bool, Text)| {
             let stored = headers(&stored.0);
             let ancestors = Ancestors::decode(&topic.0, None, |name| header(&stored, name));
@@ -56,7 +56,7 @@ impl<D: Database> Cancellations for D {
             let original_key = original.key.map(str::to_owned);
             Some(Spared { id: MessageId(id.0.parse().ok()?), topic: topic.0, key, original_key })
         };
-        let rows = self.rows_for(Reader::Maintenance, query!(self.sql().spared, topics(like))).await?;
+        let rows = self.rows_for(Reader::Maintenance, query!(self.sql().replaced_past_max_wait, topics(like))).await?;
         Ok(rows.into_iter().filter_map(parse).collect())
     }
 
@@ -65,18 +65,20 @@ impl<D: Database> Cancellations for D {
         match step {
             Step::Remove => self.remove_cancelled(&ids).await,
             Step::FreeKeys => {
-                let freed = self.execute(query!(sql.cancel_free_keys, topics(cancellations), &ids[..])).await?;
+                let freed = self.execute(query!(sql.free_cancelled_keys, topics(cancellations), &ids[..])).await?;
                 Ok(if freed > 0 { self.waking(freed) } else { 0 })
             }
-            Step::Expire => self.change_messages(query!(sql.cancel_expire, &ids[..])).await,
+            Step::Expire => self.change_messages(query!(sql.expire_cancelled, &ids[..])).await,
             Step::Record | Step::Forget => {
                 let (mut keys, mut changed) = (BTreeMap::<&str, Vec<String>>::new(), 0);
                 cancellations.iter().for_each(|one| keys.entry(&one.topic).or_default().push(one.key()));
                 for (topic, keys) in keys {
                     changed += match step {
-                        Step::Record => self.execute(query!(sql.cancel_record, topic, json!(keys).to_string())).await?,
+                        Step::Record => {
+                            self.execute(query!(sql.record_cancellations, topic, json!(keys).to_string())).await?
+                        }
                         // Most of the messages were deleted by their producers, and count as dead rows too.
-                        _ => self.change_messages(query!(sql.cancel_forget, topic, keys)).await?,
+                        _ => self.change_messages(query!(sql.delete_cancellations, topic, keys)).await?,
                     };
                 }
                 Ok(changed)
@@ -87,7 +89,7 @@ impl<D: Database> Cancellations for D {
 
 /// Implements [`crate::delivery::DeliveryStore::cancelled`].
 pub(crate) async fn cancelled(database: &impl Database, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
-    let rows: Vec<(Text,)> = database.rows_for(Reader::Attempt, query!(database.sql().cancelled, ids)).await?;
+    let rows: Vec<(Text,)> = database.rows_for(Reader::Attempt, query!(database.sql().cancelled_ids, ids)).await?;
     Ok(rows.into_iter().filter_map(|(id,)| id.0.parse().ok().map(MessageId)).collect())
 }
 

@@ -36,7 +36,7 @@ impl<D: Database> OutboxContents for D {
     }
 
     async fn histories(&self, ids: &[MessageId]) -> Result<BTreeMap<MessageId, Vec<EntryDetails>>, StoreError> {
-        let rows: Vec<(Text, Text)> = self.rows(query!(self.sql().history, ids)).await?;
+        let rows: Vec<(Text, Text)> = self.rows(query!(self.sql().histories, ids)).await?;
         rows.into_iter().map(|(id, history)| Ok((message_id(id)?, entries(&history.0)))).collect()
     }
 
@@ -72,7 +72,8 @@ impl<D: Database> OutboxContents for D {
         window: u32,
     ) -> Result<Vec<MessageId>, StoreError> {
         let originals = Vec::from_iter(originals.iter().map(MessageId::to_string));
-        let copies = query!(self.sql().copies, originals, MessageId(*among.start()), MessageId(*among.end()), window);
+        let copies =
+            query!(self.sql().find_copies, originals, MessageId(*among.start()), MessageId(*among.end()), window);
         self.rows(copies).await?.into_iter().map(|(id,)| message_id(id)).collect()
     }
 
@@ -113,18 +114,18 @@ impl<D: Database> OutboxContents for D {
     }
 
     async fn counted_causes(&self) -> Result<Vec<String>, StoreError> {
-        let rows: Vec<(Text,)> = self.rows(query!(self.sql().counted_causes)).await?;
+        let rows: Vec<(Text,)> = self.rows(query!(self.sql().rollup_causes)).await?;
         Ok(rows.into_iter().map(|(cause,)| cause.0).collect())
     }
 
     async fn erase_remnant(&self, remnant: Remnant<'_>) -> Result<(), StoreError> {
         let sql = self.sql();
         let erase = match remnant {
-            Remnant::Cause { name, replacement } => query!(sql.erase_cause, name, replacement),
-            Remnant::AuditEntry { id, replacement } => query!(sql.erase_filter, id, replacement),
+            Remnant::Cause { name, replacement } => query!(sql.erase_rollup_cause, name, replacement),
+            Remnant::AuditEntry { id, replacement } => query!(sql.erase_audit_description, id, replacement),
             Remnant::EndpointErrors(ids) => query!(sql.erase_endpoint_errors, ids.to_vec()),
             Remnant::Keys(keys) => query!(sql.erase_keys, keys.to_vec()),
-            Remnant::ReplaceKeys(ids) => query!(sql.erase_replacements, ids),
+            Remnant::ReplaceKeys(ids) => query!(sql.erase_replace_keys, ids),
             Remnant::Wal => return self.truncate_wal().await,
         };
         self.execute(erase).await.map(drop)

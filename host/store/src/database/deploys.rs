@@ -51,11 +51,11 @@ impl Proof {
     }
 }
 
-pub(super) async fn read_stamps<T: DeserializeOwned>(
+pub(super) async fn read_markers<T: DeserializeOwned>(
     database: &impl Database,
     kind: &str,
 ) -> Result<Vec<T>, StoreError> {
-    let keys: Vec<(Text,)> = database.rows(query!(database.sql().stamps, kind)).await?;
+    let keys: Vec<(Text,)> = database.rows(query!(database.sql().list_markers, kind)).await?;
     Ok(keys.iter().filter_map(|(key,)| serde_json::from_str(key.0.strip_prefix(kind)?).ok()).collect())
 }
 
@@ -78,7 +78,7 @@ fn pause_of(key: &str) -> Option<PluginPause> {
 #[async_trait]
 impl<D: Database> OutboxDeploys for D {
     async fn plugin_pauses(&self) -> Result<Vec<PluginPause>, StoreError> {
-        let keys: Vec<(Text,)> = self.rows(query!(self.sql().stamps, "")).await?;
+        let keys: Vec<(Text,)> = self.rows(query!(self.sql().list_markers, "")).await?;
         Ok(keys.iter().filter_map(|(key,)| pause_of(&key.0)).collect())
     }
 
@@ -90,46 +90,47 @@ impl<D: Database> OutboxDeploys for D {
                 pause.plugin
             )));
         }
-        self.execute(query!(self.sql().stamp, key)).await.map(drop)
+        self.execute(query!(self.sql().add_marker, key)).await.map(drop)
     }
 
     async fn remove_plugin_pause(&self, pause: &PluginPause) -> Result<(), StoreError> {
-        self.waking(self.execute(query!(self.sql().unstamp, key_of(pause), "")).await).map(drop)
+        self.waking(self.execute(query!(self.sql().delete_markers, key_of(pause), "")).await).map(drop)
     }
 
     async fn proofs(&self) -> Result<Vec<String>, StoreError> {
-        Ok(read_stamps::<Proof>(self, PROOF).await?.into_iter().map(|proof| proof.id).collect())
+        Ok(read_markers::<Proof>(self, PROOF).await?.into_iter().map(|proof| proof.id).collect())
     }
 
     async fn add_proof(&self, plugin: &str, id: &str) -> Result<(), StoreError> {
-        let mut earlier = read_stamps::<Proof>(self, PROOF).await?;
+        let mut earlier = read_markers::<Proof>(self, PROOF).await?;
         earlier.retain(|proof| proof.plugin == plugin);
         if earlier.iter().any(|proof| proof.id == id) {
             return Ok(());
         }
         earlier.sort();
         let number = earlier.last().map_or(1, |last| last.number.saturating_add(1));
-        self.execute(query!(self.sql().stamp, Proof { plugin: plugin.into(), number, id: id.into() }.key())).await?;
+        self.execute(query!(self.sql().add_marker, Proof { plugin: plugin.into(), number, id: id.into() }.key()))
+            .await?;
         for old in earlier.iter().rev().skip(PROOFS_MAX - 1) {
-            self.execute(query!(self.sql().unstamp, old.key(), "")).await?;
+            self.execute(query!(self.sql().delete_markers, old.key(), "")).await?;
         }
         Ok(())
     }
 
     async fn loaded_plugins(&self, environment: &str) -> Result<Option<Vec<String>>, StoreError> {
-        let all: Vec<(String, Option<String>)> = read_stamps(self, LOADED).await?;
+        let all: Vec<(String, Option<String>)> = read_markers(self, LOADED).await?;
         let own = all.iter().filter(|(name, _)| name == environment).filter_map(|(_, plugin)| plugin.clone());
         Ok((!all.is_empty()).then(|| own.collect()))
     }
 
     async fn add_loaded_plugin(&self, environment: &str, plugin: Option<&str>) -> Result<(), StoreError> {
         let key = format!("{LOADED}{}", serde_json::json!([environment, plugin]));
-        self.execute(query!(self.sql().stamp, key)).await.map(drop)
+        self.execute(query!(self.sql().add_marker, key)).await.map(drop)
     }
 
     async fn sightings(&self) -> Result<(i64, Vec<String>), StoreError> {
         let rows: Vec<(i64, Option<Text>)> =
-            self.rows_for(Reader::Attempt, query!(self.sql().timed_stamps, SIGHTING)).await?;
+            self.rows_for(Reader::Attempt, query!(self.sql().list_markers_with_time, SIGHTING)).await?;
         let records = rows.iter().filter_map(|(_, key)| Some(key.as_ref()?.0.strip_prefix(SIGHTING)?.to_owned()));
         Ok((rows.first().ok_or(sqlx::Error::RowNotFound)?.0, records.collect()))
     }
@@ -138,10 +139,10 @@ impl<D: Database> OutboxDeploys for D {
         let (add, too_long): (Vec<_>, Vec<_>) =
             add.iter().partition(|record| SIGHTING.len() + record.len() <= KEY_BYTES_MAX);
         for record in add {
-            self.execute_for_attempt(query!(self.sql().stamp, format!("{SIGHTING}{record}"))).await?;
+            self.execute_for_attempt(query!(self.sql().add_marker, format!("{SIGHTING}{record}"))).await?;
         }
         for record in remove {
-            self.execute_for_attempt(query!(self.sql().unstamp, format!("{SIGHTING}{record}"), "")).await?;
+            self.execute_for_attempt(query!(self.sql().delete_markers, format!("{SIGHTING}{record}"), "")).await?;
         }
         too_long
             .first()
@@ -158,7 +159,7 @@ impl<D: Database> OutboxDeploys for D {
     }
 
     async fn untried(&self, topic: &str, within: Duration, limit: u32) -> Result<Vec<MessageId>, StoreError> {
-        let ids: Vec<(Text,)> = self.rows(query!(self.sql().untried, topic, within, limit)).await?;
+        let ids: Vec<(Text,)> = self.rows(query!(self.sql().unattempted_messages, topic, within, limit)).await?;
         ids.into_iter().map(|(id,)| Ok(MessageId(id.0.uuid()?))).collect()
     }
 }

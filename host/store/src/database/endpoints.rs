@@ -18,7 +18,7 @@ use crate::{
 impl<D: Database> OutboxEndpoints for D {
     async fn endpoints_of(&self, tenants: &[String]) -> Result<Vec<Endpoint>, StoreError> {
         let mut endpoints: Vec<Endpoint> =
-            converted(find(self, query!(self.sql().endpoint_of_tenants, list(tenants))).await?);
+            converted(find(self, query!(self.sql().endpoints_of_tenants, list(tenants))).await?);
         // An `order by` would tempt a plan that was made for an empty table to scan the primary key.
         endpoints.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(endpoints)
@@ -26,7 +26,7 @@ impl<D: Database> OutboxEndpoints for D {
 
     async fn endpoint_targets(&self, ids: &[String]) -> Result<Vec<EndpointTarget>, StoreError> {
         let mut targets: Vec<EndpointTarget> =
-            converted(find(self, query!(self.sql().endpoint_targets, list(ids))).await?);
+            converted(find(self, query!(self.sql().endpoints_with_secrets, list(ids))).await?);
         // MySQL ignores trailing spaces.
         targets.retain(|target| ids.contains(&target.endpoint.id));
         targets.sort_by(|a, b| a.endpoint.id.cmp(&b.endpoint.id));
@@ -34,11 +34,13 @@ impl<D: Database> OutboxEndpoints for D {
     }
 
     async fn record_endpoint_failure(&self, id: &str, revision: i64, error: &str) -> Result<(), StoreError> {
-        self.execute(query!(self.sql().endpoint_health, text(id), revision, text(&stored_text(error)))).await.map(drop)
+        self.execute(query!(self.sql().record_endpoint_health, text(id), revision, text(&stored_text(error))))
+            .await
+            .map(drop)
     }
 
     async fn record_endpoint_success(&self, id: &str, revision: i64) -> Result<(), StoreError> {
-        self.execute(query!(self.sql().endpoint_health, text(id), revision, None::<&str>)).await.map(drop)
+        self.execute(query!(self.sql().record_endpoint_health, text(id), revision, None::<&str>)).await.map(drop)
     }
 
     async fn disable_failing_endpoint(
@@ -48,13 +50,13 @@ impl<D: Database> OutboxEndpoints for D {
         reason: &str,
         notification: &Draft,
     ) -> Result<bool, StoreError> {
-        let disable = query!(self.sql().endpoint_disable, text(id), revision, text(&stored_text(reason)));
+        let disable = query!(self.sql().disable_endpoint, text(id), revision, text(&stored_text(reason)));
         self.waking(self.execute_if(disable, publish(self, Uuid::now_v7(), notification)).await)
     }
 
     async fn repaired_endpoints(&self, topic: &str) -> Result<Vec<(String, i64)>, StoreError> {
         let rows: Vec<RevisionRow> =
-            self.rows_for(Reader::Maintenance, query!(self.sql().endpoint_repaired, topic)).await?;
+            self.rows_for(Reader::Maintenance, query!(self.sql().endpoints_to_resume, topic)).await?;
         Ok(rows.into_iter().map(|row| (row.id.0, row.revision)).collect())
     }
 
@@ -70,7 +72,7 @@ impl<D: Database> OutboxEndpoints for D {
     ) -> Result<Vec<Endpoint>, StoreError> {
         let after = after.unwrap_or_default();
         let Some(tenant) = &filter.tenant else {
-            let page = query!(self.sql().endpoint_list, filter.state.map(|state| state.as_str()), text(after), limit);
+            let page = query!(self.sql().list_endpoints, filter.state.map(|state| state.as_str()), text(after), limit);
             return self.rows::<EndpointRow>(page).await.map(converted);
         };
         let mut endpoints = self.endpoints_of(std::slice::from_ref(tenant)).await?;
@@ -80,7 +82,7 @@ impl<D: Database> OutboxEndpoints for D {
     }
 
     async fn endpoint(&self, id: &str) -> Result<Option<Endpoint>, StoreError> {
-        let rows: Vec<EndpointRow> = self.rows(query!(self.sql().endpoint_show, text(id))).await?;
+        let rows: Vec<EndpointRow> = self.rows(query!(self.sql().show_endpoint, text(id))).await?;
         Ok(rows.into_iter().map(Endpoint::from).find(|endpoint| endpoint.id == id))
     }
 
@@ -91,14 +93,14 @@ impl<D: Database> OutboxEndpoints for D {
         }
         let id = format!("ep_{}", Uuid::now_v7().simple());
         let taken: Vec<EndpointRow> =
-            self.rows(query!(self.sql().endpoint_of_tenants, vec![new.tenant.clone()])).await?;
+            self.rows(query!(self.sql().endpoints_of_tenants, vec![new.tenant.clone()])).await?;
         let (topics, headers) = (json!(new.topics).to_string(), json!(new.headers).to_string());
         // Another transaction may take a slot first.
         for slot in 1..=rules::ENDPOINTS_PER_TENANT_MAX as i64 {
             if taken.iter().any(|row| row.slot == slot) {
                 continue;
             }
-            let add = query!(self.sql().endpoint_add, &id, &new.tenant, slot, &new.url, &topics, &headers, &new.secret);
+            let add = query!(self.sql().add_endpoint, &id, &new.tenant, slot, &new.url, &topics, &headers, &new.secret);
             if self.execute(add).await? > 0 {
                 return Ok(id);
             }
@@ -113,14 +115,14 @@ impl<D: Database> OutboxEndpoints for D {
             EndpointChange::Update { url, topics, headers } => {
                 let topics = topics.as_ref().map(|topics| json!(topics).to_string());
                 let headers = headers.as_ref().map(|headers| json!(headers).to_string());
-                query!(sql.endpoint_update, text(id), url.as_deref(), topics.as_deref(), headers.as_deref())
+                query!(sql.update_endpoint, text(id), url.as_deref(), topics.as_deref(), headers.as_deref())
             }
-            EndpointChange::Rotate { secret, grace } => query!(sql.endpoint_rotate, text(id), secret, *grace),
+            EndpointChange::Rotate { secret, grace } => query!(sql.rotate_endpoint_secret, text(id), secret, *grace),
             EndpointChange::Disable { reason } => {
-                query!(sql.endpoint_disable, text(id), None::<i64>, text(&stored_text(reason)))
+                query!(sql.disable_endpoint, text(id), None::<i64>, text(&stored_text(reason)))
             }
-            EndpointChange::Enable => query!(sql.endpoint_enable, text(id)),
-            EndpointChange::Delete => query!(sql.endpoint_delete, text(id)),
+            EndpointChange::Enable => query!(sql.enable_endpoint, text(id)),
+            EndpointChange::Delete => query!(sql.delete_endpoint, text(id)),
         };
         Ok(self.execute(write).await? > 0 || self.endpoint(id).await?.is_some())
     }
@@ -146,7 +148,14 @@ impl<D: Database> OutboxEndpoints for D {
 }
 
 fn publish(database: &impl Database, id: Uuid, Draft { topic, key, payload, headers, .. }: &Draft) -> Query {
-    query!(database.sql().endpoint_publish, id.to_string(), topic, key.as_deref(), payload, json!(headers).to_string())
+    query!(
+        database.sql().publish_endpoint_message,
+        id.to_string(),
+        topic,
+        key.as_deref(),
+        payload,
+        json!(headers).to_string()
+    )
 }
 
 /// PostgreSQL rejects a NUL. No ID contains one, or the control character that replaces it.

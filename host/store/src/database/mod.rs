@@ -160,7 +160,7 @@ pub(crate) trait Database: Send + Sync {
     }
 
     async fn waits_query(&self, rows_max: i64) -> Result<Query, StoreError> {
-        Ok(query!(self.sql().waits, rows_max))
+        Ok(query!(self.sql().topic_waits, rows_max))
     }
 
     async fn key_rows(&self, keys: Query) -> Result<Vec<KeyRow>, StoreError> {
@@ -184,11 +184,11 @@ pub(crate) trait Database: Send + Sync {
     ) -> Result<u64, StoreError>;
 
     async fn purge_replace_keys(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
-        self.execute(query!(self.sql().purge_replacements, older_than, limit)).await
+        self.execute(query!(self.sql().purge_replace_keys, older_than, limit)).await
     }
 
     async fn remove_cancelled(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.execute(query!(self.sql().cancel_remove, ids)).await
+        self.execute(query!(self.sql().delete_cancelled, ids)).await
     }
 
     async fn release_held(&self, topic: &str, limit: u32) -> Result<u64, StoreError>;
@@ -226,12 +226,12 @@ pub(crate) trait Database: Send + Sync {
         Ok(())
     }
 
-    async fn write_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError>;
+    async fn write_rollups(&self, tallies: &[Tally]) -> Result<(), StoreError>;
 
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, StoreError>;
 
     async fn write_copies(&self, copies: &[NewCopy]) -> Result<u64, StoreError> {
-        self.execute(query!(self.sql().insert_copies, copies_json(copies))).await
+        self.execute(query!(self.sql().insert_replay_copies, copies_json(copies))).await
     }
 
     /// Fails if endpoints may exist although a statement has found none.

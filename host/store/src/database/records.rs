@@ -29,7 +29,7 @@ impl<D: Database> OutboxRecords for D {
     }
 
     async fn listed(&self, ids: &[MessageId], extent: Extent) -> Result<Vec<Listed>, StoreError> {
-        let listed = query!(self.sql().listed, ids, extent.error_chars, extent.payload_chars);
+        let listed = query!(self.sql().messages_with_last_attempt, ids, extent.error_chars, extent.payload_chars);
         self.rows::<ListedRow>(listed).await.map(converted)
     }
 
@@ -42,36 +42,36 @@ impl<D: Database> OutboxRecords for D {
     }
 
     async fn checkpoint(&self, id: MessageId) -> Result<Option<Checkpoint>, StoreError> {
-        record_rows::checkpoint(self.rows(query!(self.sql().checkpoint, id)).await)
+        record_rows::checkpoint(self.rows(query!(self.sql().show_checkpoint, id)).await)
     }
 
     async fn attempt_logs(&self, id: MessageId) -> Result<Vec<AttemptLog>, StoreError> {
-        let rows: Vec<(Text, Text)> = self.rows(query!(self.sql().history, &[id][..])).await?;
+        let rows: Vec<(Text, Text)> = self.rows(query!(self.sql().histories, &[id][..])).await?;
         // An application may have written anything into the column.
         Ok(rows.first().and_then(|(_, history)| serde_json::from_str(&history.0).ok()).unwrap_or_default())
     }
 
     async fn take_back(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.change_messages(query!(self.sql().take_back, ids)).await
+        self.change_messages(query!(self.sql().undo_redrive, ids)).await
     }
 
     async fn keep(
         &self,
         Intervention { id, who, via, action, what, changed, .. }: &Intervention,
     ) -> Result<(), StoreError> {
-        self.execute(query!(self.sql().keep, id, who, via, action, what, *changed)).await.map(drop)
+        self.execute(query!(self.sql().write_audit_entry, id, who, via, action, what, *changed)).await.map(drop)
     }
 
     async fn interventions(&self, limit: u32) -> Result<Vec<Intervention>, StoreError> {
-        self.rows::<InterventionRow>(query!(self.sql().interventions, limit)).await.map(converted)
+        self.rows::<InterventionRow>(query!(self.sql().list_audit_entries, limit)).await.map(converted)
     }
 
     async fn add_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
-        self.write_tallies(tallies).await
+        self.write_rollups(tallies).await
     }
 
     async fn tallies(&self, period: Period) -> Result<Tallies, StoreError> {
-        self.rows(query!(self.sql().tallies, period.slot_ms(), period.slots(), TALLIES_MAX))
+        self.rows(query!(self.sql().read_rollups, period.slot_ms(), period.slots(), TALLIES_MAX))
             .await
             .map(record_rows::tallies)
     }

@@ -11,7 +11,7 @@ use crate::{OutboxSchedules, StoreError, StoredSchedules, Tick};
 #[async_trait]
 impl<D: Database> OutboxSchedules for D {
     async fn schedules(&self) -> Result<StoredSchedules, StoreError> {
-        self.rows(query!(self.sql().schedules)).await.map(StoredSchedules::from_rows)
+        self.rows(query!(self.sql().list_schedules)).await.map(StoredSchedules::from_rows)
     }
 
     async fn register_schedule(&self, name: &str, timetable: &str) -> Result<(), StoreError> {

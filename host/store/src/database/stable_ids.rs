@@ -7,7 +7,7 @@ use outboxd_core::{CopyTopic, Draft, Lineage, MessageId};
 use serde_json::json;
 use uuid::Uuid;
 
-use super::deploys::read_stamps;
+use super::deploys::read_markers;
 use super::{Database, Reader, query};
 use crate::effects::Effects;
 use crate::row::headers;
@@ -21,11 +21,11 @@ const TICK_SEED: &str = "the IDs of ticks are derived from: ";
 #[async_trait]
 impl<D: Database> OutboxStableIds for D {
     async fn copies_have_stable_ids(&self) -> Result<bool, StoreError> {
-        Ok(!self.rows::<(Text,)>(query!(self.sql().stamps, STABLE_IDS_STAMP)).await?.is_empty())
+        Ok(!self.rows::<(Text,)>(query!(self.sql().list_markers, STABLE_IDS_STAMP)).await?.is_empty())
     }
 
     async fn give_copies_stable_ids(&self) -> Result<(), StoreError> {
-        self.execute(query!(self.sql().stamp, STABLE_IDS_STAMP)).await.map(drop)
+        self.execute(query!(self.sql().add_marker, STABLE_IDS_STAMP)).await.map(drop)
     }
 
     async fn publish_tick_of(&self, outbox: &str, tick: &Tick) -> Result<bool, StoreError> {
@@ -48,11 +48,11 @@ pub(super) async fn publish_tick_as(database: &impl Database, id: MessageId, tic
 /// Returns the outbox's seed, and stores one if there is none. A migration doesn't, because its database may be a template
 /// for others. Relays that race store several, and then all use the least.
 pub(super) async fn tick_seed(database: &impl Database) -> Result<String, StoreError> {
-    if let Some(seed) = read_stamps::<String>(database, TICK_SEED).await?.into_iter().min() {
+    if let Some(seed) = read_markers::<String>(database, TICK_SEED).await?.into_iter().min() {
         return Ok(seed);
     }
     let seed = Uuid::now_v7().to_string();
-    match database.execute(query!(database.sql().stamp, format!("{TICK_SEED}{}", json!(seed)))).await {
+    match database.execute(query!(database.sql().add_marker, format!("{TICK_SEED}{}", json!(seed)))).await {
         // A role that may not write the control table still publishes ticks, with random IDs.
         Err(error) if !error.is_missing_privilege() => Err(error),
         _ => Ok(seed),
@@ -74,7 +74,7 @@ impl CopySources {
         if ids.is_empty() {
             return Ok(CopySources(HashMap::new()));
         }
-        let rows = database.rows_for(reader, query!(database.sql().originals, &ids[..])).await?;
+        let rows = database.rows_for(reader, query!(database.sql().stable_id_sources, &ids[..])).await?;
         let source = |(id, created_at_ms, topic, stored): (Text, Option<i64>, Text, Text)| {
             let id = MessageId(id.0.parse().ok()?);
             Some((id, CopySource::new(id, created_at_ms.unwrap_or(0), &topic.0, &headers(&stored.0))))

@@ -10,7 +10,7 @@ use crate::from_row::from_row;
 use crate::text::Text;
 
 from_row! {
-    /// The columns of `endpoint_columns.sql`. Only `endpoint_targets.sql` adds the secrets.
+    /// The columns of `endpoint_columns.sql`. Only `endpoints_with_secrets.sql` adds the secrets.
     pub(crate) struct EndpointRow {
         id: Text,
         tenant: Text,

@@ -87,7 +87,7 @@ impl Database for MySql {
             Some(State::Delivered) | None => ("primary", list(["live", "held", "dead", "delivered"])),
         };
         let (state, after) = (state.map(State::as_str), after.map(|id| id.0));
-        self.people.rows(fill!(self.sql.list, fill!(index), phases, state, topic, reason, after, limit)).await
+        self.people.rows(fill!(self.sql.list_messages, fill!(index), phases, state, topic, reason, after, limit)).await
     }
 
     async fn stats_rows(&self, rows_max: Option<i64>) -> Result<Vec<StatsRow>, StoreError> {
@@ -95,7 +95,7 @@ impl Database for MySql {
     }
 
     async fn waits_query(&self, rows_max: i64) -> Result<Query, StoreError> {
-        let sql = fill!(self.sql.waits, self.undelivered(Some(rows_max)).await?.0).to_string().into();
+        let sql = fill!(self.sql.topic_waits, self.undelivered(Some(rows_max)).await?.0).to_string().into();
         Ok(Query { sql, parameters: Vec::new() })
     }
 
@@ -106,7 +106,7 @@ impl Database for MySql {
                 let mut keys: Vec<KeyRow> = session.rows(keys).await?;
                 for one in &keys {
                     let head = one.head.as_deref().and_then(unhex);
-                    session.queue(fill!(session.sql.depth, one.topic.0, one.key.0, head, KEY_DEPTH_MAX));
+                    session.queue(fill!(session.sql.key_depth, one.topic.0, one.key.0, head, KEY_DEPTH_MAX));
                 }
                 let depths: Vec<(i64,)> = session.send().await?;
                 keys.iter_mut().zip(depths).for_each(|(key, (depth,))| key.depth = depth);
@@ -134,7 +134,8 @@ impl Database for MySql {
         let ids = uuids(&self.choose_where(ids, applies, "id", limit).await?);
         let discarded = self.people.transact(move |session| {
             Box::pin(async move {
-                let locked: Vec<Locked> = session.rows(fill!(session.sql.lock, ids, states, fill!(""))).await?;
+                let locked: Vec<Locked> =
+                    session.rows(fill!(session.sql.lock_messages, ids, states, fill!(""))).await?;
                 session.queue(fill!(session.sql.discard, list(locked.iter().map(|one| one.id))));
                 update_keys(session, &[], &locked, |one| Some(KeyUpdate::discarded(hex(one.id)))).await?;
                 Ok(locked.len() as u64)
@@ -148,9 +149,11 @@ impl Database for MySql {
         let purged = self.people.transact(move |session| {
             Box::pin(async move {
                 let sql = session.sql;
-                let ids: Vec<Uuid> = session.column(fill!(sql.finished, state, milliseconds(age), limit, skip)).await?;
-                let ids: Vec<Uuid> = session.column(fill!(sql.lock, list(ids), state, fill!("skip locked"))).await?;
-                session.change(fill!(sql.purge, list(ids))).await
+                let ids: Vec<Uuid> =
+                    session.column(fill!(sql.purgeable_ids, state, milliseconds(age), limit, skip)).await?;
+                let ids: Vec<Uuid> =
+                    session.column(fill!(sql.lock_messages, list(ids), state, fill!("skip locked"))).await?;
+                session.change(fill!(sql.delete_messages, list(ids))).await
             })
         });
         purged.await
@@ -158,9 +161,9 @@ impl Database for MySql {
 
     async fn purge_replace_keys(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
         let age_ms = milliseconds(older_than);
-        let old: Vec<(Vec<u8>, Vec<u8>)> = self.people.rows(fill!(self.sql.old_replacements, age_ms, limit)).await?;
+        let old: Vec<(Vec<u8>, Vec<u8>)> = self.people.rows(fill!(self.sql.old_replace_keys, age_ms, limit)).await?;
         let deletes: Vec<Sql> =
-            old.iter().map(|(topic, key)| fill!(self.sql.purge_replacements, topic, key, age_ms)).collect();
+            old.iter().map(|(topic, key)| fill!(self.sql.purge_replace_keys, topic, key, age_ms)).collect();
         // Each commits by itself, so that none holds a key while it waits for another.
         let purged = self.people.run(move |session| {
             session.require_writable();
@@ -174,8 +177,8 @@ impl Database for MySql {
         let ids = uuids(ids);
         let removed = self.people.transact(move |session| {
             Box::pin(async move {
-                let locked: Vec<Uuid> = session.column(fill!(session.sql.cancel_remove, ids)).await?;
-                session.queue(fill!(session.sql.purge, list(&locked)));
+                let locked: Vec<Uuid> = session.column(fill!(session.sql.delete_cancelled, ids)).await?;
+                session.queue(fill!(session.sql.delete_messages, list(&locked)));
                 Ok(locked.len() as u64)
             })
         });
@@ -187,22 +190,22 @@ impl Database for MySql {
         let changed = self.people.transact(move |session| {
             Box::pin(async move {
                 let sql = session.sql;
-                let held: Vec<Uuid> = session.column(fill!(sql.unorder, topic, limit)).await?;
-                let freed = session.change(fill!(sql.let_go, list(held))).await?;
+                let held: Vec<Uuid> = session.column(fill!(sql.lock_held_of_topic, topic, limit)).await?;
+                let freed = session.change(fill!(sql.unhold_messages, list(held))).await?;
                 // The keys are forgotten only when all held messages were found.
                 if freed == u64::from(limit) {
                     return Ok(freed);
                 }
-                let keys: Vec<Vec<u8>> = session.column(fill!(sql.unorder_keys, topic, limit)).await?;
+                let keys: Vec<Vec<u8>> = session.column(fill!(sql.lock_keys_of_topic, topic, limit)).await?;
                 let keys: Vec<FirstWaiting> = session.rows(fill!(sql.first_waiting, topic, list(keys))).await?;
                 let over = list(keys.iter().filter(|(_, _, held)| held.is_none()).map(|(key, ..)| key));
-                Ok(freed + session.change(fill!(sql.forget_keys, topic, over)).await?)
+                Ok(freed + session.change(fill!(sql.delete_keys, topic, over)).await?)
             })
         });
         changed.await
     }
 
-    /// `pause.sql` ignores errors, and would cut the topic.
+    /// `pause_topic.sql` ignores errors, and would cut the topic.
     fn check_topic(&self, topic: &str) -> Result<(), StoreError> {
         match topic.len() {
             ..=1000 => Ok(()),
@@ -220,7 +223,7 @@ impl Database for MySql {
         self.scan_by_best_index(search, recipients, window, limit).await
     }
 
-    async fn write_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
+    async fn write_rollups(&self, tallies: &[Tally]) -> Result<(), StoreError> {
         let slot_now = |period: Period| {
             fill!("timestampdiff(second, '1970-01-01', utc_timestamp()) * 1000 div ?1", period.slot_ms())
         };
@@ -236,7 +239,7 @@ impl Database for MySql {
         let old = |period: Period| {
             fill!("slot_ms = ?1 and slot <= ?2 - ?3", period.slot_ms(), slot_now(period), period.slots())
         };
-        let add = fill!(self.sql.add_tallies, Sql::any(Period::ALL.into_iter().map(old)), list(rows));
+        let add = fill!(self.sql.add_rollups, Sql::any(Period::ALL.into_iter().map(old)), list(rows));
         if tallies.is_empty() { Ok(()) } else { self.people.change(add).await.map(drop) }
     }
 
@@ -254,7 +257,7 @@ impl Database for MySql {
     async fn write_copies(&self, copies: &[NewCopy]) -> Result<u64, StoreError> {
         let statement = |copy: &NewCopy| {
             let (headers, after_ms) = (copy.headers_json().to_string(), milliseconds(copy.after));
-            fill!(self.sql.insert_copies, copy.id.0, copy.original.0, copy.topic, copy.key, headers, after_ms)
+            fill!(self.sql.insert_replay_copies, copy.id.0, copy.original.0, copy.topic, copy.key, headers, after_ms)
         };
         let statements = copies.iter().map(statement).collect();
         self.change_all(statements).await
@@ -293,7 +296,8 @@ impl MySql {
         order: &'static str,
         limit: u32,
     ) -> Result<Vec<MessageId>, StoreError> {
-        let chosen = self.people.rows(fill!(self.sql.choose, uuids(ids), condition, fill!(order), limit)).await?;
+        let chosen =
+            self.people.rows(fill!(self.sql.choose_for_action, uuids(ids), condition, fill!(order), limit)).await?;
         Ok(chosen.into_iter().map(|(id,)| MessageId(id)).collect())
     }
 

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::MySql;
 use super::literal::{fill, list};
 use super::session::{Session, answer};
-use super::turns::{Promoted, arrange_lanes, due, has_turn, start};
+use super::turns::{Promoted, arrange_lanes, due_with_keys, has_slot, start};
 use crate::claiming::{ClaimState, Claims, Taken, by_kind};
 use crate::delivery::Successors;
 use crate::error::mysql_error;
@@ -69,10 +69,10 @@ pub(super) async fn claim_successors(
     let claim = ClaimTerms { lease: successors.lease, lapses_max: 0, pick: Pick::FirstAttempts };
     let terms = Terms { lease_id: successors.lease_id.0, claim, payload_max };
     let sql = session.sql;
-    let columns = fill!(sql.claimed, terms.lease_id, payload_max);
+    let columns = fill!(sql.claimed_columns, terms.lease_id, payload_max);
     let of_lane = |lane: &Lane| {
         let ids = promoted.get(lane.topic.as_bytes()).filter(|ids| !ids.is_empty())?;
-        Some(fill!(sql.claim_by_key, columns, lane.topic, list(ids), claim.lapses_max, has_turn(sql, lane)))
+        Some(fill!(sql.claim_by_key, columns, lane.topic, list(ids), claim.lapses_max, has_slot(sql, lane)))
     };
     let reads = Vec::from_iter(successors.lanes.iter().filter_map(of_lane));
     if reads.is_empty() {
@@ -97,17 +97,18 @@ impl Terms {
     /// Locks the messages that may start.
     async fn lock(self, session: &mut Session<'_>, lanes: &[Lane], starts: &Starts) -> sqlx::Result<Vec<Taken>> {
         let (sql, (plain, by_key)) = (session.sql, by_kind(lanes));
-        let columns = fill!(sql.claimed, self.lease_id, self.payload_max);
+        let columns = fill!(sql.claimed_columns, self.lease_id, self.payload_max);
         let ClaimTerms { lapses_max, pick, .. } = self.claim;
         let mut rows: Vec<ClaimRow> = Vec::new();
         for lane in &by_key {
-            let due = due(session, lane, window(&by_key, ArrangeMode::Idle), lapses_max, pick, starts).await?;
+            let due =
+                due_with_keys(session, lane, window(&by_key, ArrangeMode::Idle), lapses_max, pick, starts).await?;
             let ids: Vec<Uuid> = due.iter().filter(|one| one.has_turn).map(|one| one.id).collect();
             // Another relay may be claiming the first ones.
             let (mut rest, full) = (&ids[..], rows.len() + lane.slots as usize);
             while rows.len() < full && !rest.is_empty() {
                 let (next, later) = rest.split_at(rest.len().min(full - rows.len()));
-                let lock = fill!(sql.claim_by_key, columns, lane.topic, list(next), lapses_max, has_turn(sql, lane));
+                let lock = fill!(sql.claim_by_key, columns, lane.topic, list(next), lapses_max, has_slot(sql, lane));
                 rows.extend(session.rows(lock).await?);
                 rest = later;
             }
@@ -142,7 +143,7 @@ impl Terms {
         }
         for (message, error) in refused {
             let is_at_fault = leased.iter().any(|(claim, _)| claim.message.topic == message.topic);
-            session.queue(fill!(session.sql.set_aside, message.id.0, error, is_at_fault));
+            session.queue(fill!(session.sql.quarantine_unclaimable, message.id.0, error, is_at_fault));
             // A message that cannot even be set aside stays due.
             refusal(session).await?;
         }

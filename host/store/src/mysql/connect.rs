@@ -210,5 +210,11 @@ impl Group {
 /// The statements that set a session up.
 pub(super) fn settings(sql: &Statements, statement_timeout: Duration, lock_timeout: Duration) -> Sql {
     let (statement_s, lock_s) = (whole_seconds(statement_timeout), whole_seconds(lock_timeout));
-    fill!(sql.session, milliseconds(statement_timeout).clamp(1, i32::MAX.into()), statement_s, lock_s, SILENCE_S_MAX)
+    fill!(
+        sql.set_up_session,
+        milliseconds(statement_timeout).clamp(1, i32::MAX.into()),
+        statement_s,
+        lock_s,
+        SILENCE_S_MAX
+    )
 }

@@ -19,7 +19,7 @@ impl MySql {
     pub(super) async fn count(&self, rows_max: Option<i64>) -> Result<Vec<StatsRow>, StoreError> {
         let (undelivered, large) = self.undelivered(rows_max).await?;
         let (delivered, first_delivered, first, last): (i64, i64, i64, i64) =
-            self.people.rows(fill!(self.sql.span, COUNTED_MAX)).await?.pop().unwrap_or_default();
+            self.people.rows(fill!(self.sql.sample_bounds, COUNTED_MAX)).await?.pop().unwrap_or_default();
         let has_many = delivered == COUNTED_MAX;
         let (sampled, step) = match (has_many, large.is_empty()) {
             (false, true) => (fill!("false"), 1),
@@ -40,7 +40,7 @@ impl MySql {
     /// those are returned too.
     pub(super) async fn undelivered(&self, rows_max: Option<i64>) -> Result<(Sql, Vec<Phase>), StoreError> {
         let phases: Vec<(Vec<u8>, Vec<u8>, bool)> = match rows_max {
-            Some(rows_max) => self.people.rows(fill!(self.sql.phases, rows_max)).await?,
+            Some(rows_max) => self.people.rows(fill!(self.sql.topic_phases, rows_max)).await?,
             None => Vec::new(),
         };
         let of_size = |is_large: bool| {
@@ -48,9 +48,9 @@ impl MySql {
             phases.map(|(topic, name, _)| Phase { topic: topic.clone(), name: name.clone() })
         };
         // The server fetches every column that a statement names, even in a branch that isn't taken.
-        let undelivered = match self.people.rows(fill!(self.sql.few_messages)).await?[..] {
-            [(true,)] => self.sql.undelivered.clone(),
-            _ => self.sql.undelivered.with([("last_entry", "null".into())]),
+        let undelivered = match self.people.rows(fill!(self.sql.has_few_undelivered)).await?[..] {
+            [(true,)] => self.sql.undelivered_rows.clone(),
+            _ => self.sql.undelivered_rows.with([("last_history_entry", "null".into())]),
         };
         let select = |index: &str, condition: Sql| fill!(undelivered, fill!(index), condition);
         let large = Vec::from_iter(of_size(true));

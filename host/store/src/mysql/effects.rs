@@ -17,13 +17,20 @@ pub(super) fn publish(session: &mut Session<'_>, effects: &Effects, is_held: imp
     let copies = Vec::from_iter(effects.copies.iter().filter(|(held, _)| is_held(held)));
     for some in copies.chunks(COPIES_MAX) {
         let rows = Sql::union_all(some.iter().map(|(held, NewCopy { topic, key, headers, dedup_scope })| {
-            fill!(sql.new_copy, held.id.0, topic, key, json!(headers).to_string(), dedup_scope)
+            fill!(sql.new_copy_row, held.id.0, topic, key, json!(headers).to_string(), dedup_scope)
         }));
         let dedup_key = fill!(sql.copy_dedup_key);
         session.queue(fill!(sql.free_dedup_keys, rows, dedup_key));
         session.queue(fill!(sql.publish_copies, rows, dedup_key));
     }
     for (_, Draft { topic, key, payload, headers, delay }) in effects.drafts.iter().filter(|(held, _)| is_held(held)) {
-        session.queue(fill!(sql.publish_draft, topic, key, payload, json!(headers).to_string(), milliseconds(*delay)));
+        session.queue(fill!(
+            sql.publish_follow_up,
+            topic,
+            key,
+            payload,
+            json!(headers).to_string(),
+            milliseconds(*delay)
+        ));
     }
 }

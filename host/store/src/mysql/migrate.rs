@@ -132,7 +132,7 @@ async fn update(
     };
     if occasion == Occasion::Command {
         lock(session, table, LOCK_WAIT_S).await?;
-        if session.rows::<()>(fill!(session.sql.recorded_revision, VIEWS_REVISION)).await?.is_empty() {
+        if session.rows::<()>(fill!(session.sql.has_revision, VIEWS_REVISION)).await?.is_empty() {
             // The old views still work for most applications, so a missing privilege fails no deployment.
             if let Some(error) = procedures::attempt(session, fill!(views(table))).await? {
                 warn!("the views of table {table} are outdated, and this account cannot replace them: {error}");
@@ -179,14 +179,18 @@ async fn apply(session: &mut Session<'_>, table: &TableName) -> Result<Migrated,
     let comparison = compare(session, table).await?;
     let recorded = plan(comparison.applied.filter(|_| comparison.is_recorded), table)?;
     session.require_writable();
-    session.queue(fill!(sql.versions));
+    session.queue(fill!(sql.create_versions_table));
     let missing: Vec<_> = migrations().into_iter().filter(|migration| migration.version > recorded.from).collect();
     for migration in &missing {
         session.queue(fill!(names.write_into(migration.text.trim_end_matches([';', '\n']))));
     }
     // Newest first, so that a new outbox cannot be left looking like an upgraded one.
     for migration in missing.iter().rev() {
-        session.queue(fill!(sql.record, migration.version, migration.works_with_after(!comparison.is_recorded)));
+        session.queue(fill!(
+            sql.record_migration,
+            migration.version,
+            migration.works_with_after(!comparison.is_recorded)
+        ));
     }
     if !missing.is_empty() {
         session.queue(fill!(views(table)));
@@ -205,9 +209,12 @@ fn views(table: &TableName) -> Arc<str> {
 }
 
 /// Reads the last version row.
-pub(super) async fn applied(session: &mut Session<'_>, table: &TableName) -> Result<Option<VersionRow>, StoreError> {
+pub(super) async fn read_schema_version(
+    session: &mut Session<'_>,
+    table: &TableName,
+) -> Result<Option<VersionRow>, StoreError> {
     match is_there(session, &Names::mysql(table), OWN[0]).await? {
-        true => Ok(session.rows(fill!(session.sql.applied)).await?.pop()),
+        true => Ok(session.rows(fill!(session.sql.schema_version)).await?.pop()),
         false => Ok(None),
     }
 }
@@ -242,7 +249,8 @@ pub(crate) fn print(table: &TableName, printed: Printed) -> String {
     let tables = migrations().map(|migration| migration.text).join("\n");
     let (tables, records) = (names.write_into(&tables), names.write_into(RECORD_PRINTED));
     let definitions = format!("{tables}\n{};\n\n{}\n{records}", views(table), procedures::definitions(table));
-    let statements = format!("{};\n\n{definitions}{}", sql.versions.trim_end(), procedures::records(&sql, table));
+    let statements =
+        format!("{};\n\n{definitions}{}", sql.create_versions_table.trim_end(), procedures::records(&sql, table));
     let statements = procedures::in_own_mode(&sql, table, &statements);
     match printed {
         Printed::Statements => statements,

@@ -33,26 +33,28 @@ pub(crate) use repair::repair;
 pub(crate) use shared::Shared;
 
 crate::statement::statements! {
-    "sql/delivery": claim claim_by_key claimed lease start window_start renew held settle
-        settle_moment settle_delete set_aside invalid_topic sleepers lock_sleepers;
-    "sql/polling": due_topics due_topic poll latest;
-    "sql/keys": add_keys lock_keys free_keys forget_keys depth has_turn due write_turns
-        first_waiting read_messages read_held held_first_attempts hold let_go unorder unorder_keys;
-    "sql/follow_ups": publish_draft publish_copies new_copy copy_dedup_key free_dedup_keys;
-    "sql/messages": discard choose lock purge;
-    "sql/search": scan scope matches matches_recipient has_header contains;
+    "sql/delivery": claim claim_by_key claimed_columns lease is_from_position window_start renew
+        lock_leased settle set_settle_time settle_delete quarantine_unclaimable
+        dead_letter_invalid_topic delayed_messages lock_delayed;
+    "sql/polling": due_topics due_topic_from_position batched_poll latest_seqs;
+    "sql/keys": add_keys lock_keys keys_with_free_slot delete_keys key_depth has_slot due_with_keys
+        write_key_slots first_waiting read_messages read_held held_first_attempts hold_messages
+        unhold_messages lock_held_of_topic lock_keys_of_topic;
+    "sql/follow_ups": publish_follow_up publish_copies new_copy_row copy_dedup_key free_dedup_keys;
+    "sql/messages": discard choose_for_action lock_messages delete_messages;
+    "sql/search": scan search_scope matches_search matches_recipient has_header contains_text;
     "sql/replay": requeue;
-    "sql/stats": add_tallies span few_messages phases undelivered;
-    "sql/retention": finished old_replacements;
-    "sql/schema": versions record lock_migrations catalog procedure_comment record_revision
-        recorded_revision copy_grants;
+    "sql/stats": add_rollups sample_bounds has_few_undelivered topic_phases undelivered_rows;
+    "sql/retention": purgeable_ids old_replace_keys;
+    "sql/schema": create_versions_table record_migration lock_migrations catalog procedure_comment
+        record_revision has_revision copy_grants;
     "sql/diagnostics": doctor_server oldest_snapshot;
-    "sql/connection": identity session require_writable;
-    "../database/sql/checkpoints": save saved;
+    "sql/connection": database_identity set_up_session require_writable;
+    "../database/sql/checkpoints": save_checkpoint load_checkpoint;
     "../database/sql/schema": enable_features;
 
     instead_of_shared {
         "sql/shared_limits": add_limit;
-        "sql/control": pause resume stamp stamps unstamp;
+        "sql/control": pause_topic resume_topic add_marker list_markers delete_markers;
     }
 }

@@ -18,7 +18,7 @@ use super::turns::{Locked, hex, start, update_keys};
 use crate::change::{Change, DELETED};
 use crate::claiming::claim;
 use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
-use crate::effects::{Effects, lease_status, saved};
+use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::invalid_topics::{self, without_invalid};
 use crate::key_updates::KeyUpdate;
 use crate::polling;
@@ -43,13 +43,13 @@ impl DeliveryStore for MySql {
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
-        let save = fill!(self.sql.save, held.id.0, held.lease_id.0, checkpoint.to_column());
+        let save = fill!(self.sql.save_checkpoint, held.id.0, held.lease_id.0, checkpoint.to_column());
         self.checkpoints.change(save).await.map(lease_status)
     }
 
     async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
-        let mut rows = self.checkpoints.rows(fill!(self.sql.saved, held.id.0, held.lease_id.0)).await?;
-        Ok(saved(rows.pop().map(|(column,)| column)))
+        let mut rows = self.checkpoints.rows(fill!(self.sql.load_checkpoint, held.id.0, held.lease_id.0)).await?;
+        Ok(loaded_checkpoint(rows.pop().map(|(column,)| column)))
     }
 
     async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
@@ -72,7 +72,7 @@ impl DeliveryStore for MySql {
             return member.wait(at_most).await;
         }
         if let Some(probe) = &self.probe {
-            probe.ensure(&self.claims, fill!(self.sql.latest), &self.signal);
+            probe.ensure(&self.claims, fill!(self.sql.latest_seqs), &self.signal);
         }
         self.signal.wait(at_most).await
     }
@@ -131,7 +131,7 @@ impl DeliveryStore for MySql {
         let (Position { due_us, id }, within_ms) = (page.start(), milliseconds(page.within));
         kind.page(
             self.people
-                .rows(fill!(self.sql.sleepers, page.topic, due_us, id.0, within_ms, page.limit, kind.reason()))
+                .rows(fill!(self.sql.delayed_messages, page.topic, due_us, id.0, within_ms, page.limit, kind.reason()))
                 .await?,
             page.limit,
         )
@@ -139,7 +139,7 @@ impl DeliveryStore for MySql {
 
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
         let (ids, due_us) = (list(messages.iter().map(|one| one.id.0)), list(messages.iter().map(|one| one.due_us)));
-        let lock = fill!(self.sql.lock_sleepers, ids, due_us);
+        let lock = fill!(self.sql.lock_delayed, ids, due_us);
         let woken = self.claims.transact(move |session| {
             Box::pin(async move {
                 let ids: Vec<Uuid> = session.column(lock).await?;
@@ -167,7 +167,11 @@ struct Writes {
 impl MySql {
     async fn poll(&self, poll: &Poll) -> Result<Vec<(i64, String)>, StoreError> {
         let add = |parts: Sql, (topic, position): (_, Position)| {
-            fill!("?1 ?2", parts, fill!(self.sql.due_topic, topic, start(&self.sql, position), position.due_us))
+            fill!(
+                "?1 ?2",
+                parts,
+                fill!(self.sql.due_topic_from_position, topic, start(&self.sql, position), position.due_us)
+            )
         };
         let bounded = poll.starts.0.iter().map(|(topic, position)| (topic, *position)).fold(fill!(""), add);
         let is_unbounded = match poll.starts.0.is_empty() {
@@ -178,8 +182,9 @@ impl MySql {
         let due = fill!("?1; ?2", fill!(self.sql.require_writable), fill!(self.sql.due_topics, is_unbounded, bounded));
         let group = if poll.is_long() { &self.long_sweeps } else { &*self.claims };
         let topics = polling::run(&self.claim_state.bounds, poll, group.rows(due)).await?;
-        let dead_letter =
-            |topic: Vec<u8>| self.claims.change(fill!(self.sql.invalid_topic, topic, invalid_topics::ERROR));
+        let dead_letter = |topic: Vec<u8>| {
+            self.claims.change(fill!(self.sql.dead_letter_invalid_topic, topic, invalid_topics::ERROR))
+        };
         Ok(without_invalid(topics, &self.refusals, dead_letter).await)
     }
 
@@ -205,7 +210,7 @@ impl MySql {
     fn statements(&self, changes: &[Change]) -> Vec<Sql> {
         let ids = |changes: &[&Change]| list(changes.iter().map(|one| one.id.0));
         let groups = grouped(changes, |one| (one.lease_id.0, one.state, one.after_ms, one.reason, &one.error));
-        let mut statements = vec![fill!(self.sql.settle_moment)];
+        let mut statements = vec![fill!(self.sql.set_settle_time)];
         for ((lease_id, state, after_ms, reason, error), alike) in groups {
             if state == DELETED {
                 statements.push(fill!(self.sql.settle_delete, ids(&alike), lease_id));
@@ -234,7 +239,8 @@ impl MySql {
 
     /// Locks the messages whose lease is held, and writes. It takes one round trip unless there are keys or follow-ups.
     async fn write_held(&self, held: &[Held], writes: Writes) -> Result<Settled, StoreError> {
-        let locks: Vec<Sql> = by_lease(held).map(|(lease_id, ids)| fill!(self.sql.held, ids, lease_id)).collect();
+        let locks: Vec<Sql> =
+            by_lease(held).map(|(lease_id, ids)| fill!(self.sql.lock_leased, ids, lease_id)).collect();
         let (writes, silence_max) = (Arc::new(writes), self.silence_max);
         let payload_max = self.payload_max;
         let written = self.settles.run(move |session| {

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use outboxd_core::TableName;
 
 use super::literal::{fill, legible};
-use super::migrate::{LOCK_WAIT_S, VIEWS, applied, connected, lock, migrations};
+use super::migrate::{LOCK_WAIT_S, VIEWS, connected, lock, migrations, read_schema_version};
 use super::session::{Session, answer};
 use crate::error::MYSQL_TABLE_MISSING;
 use crate::objects::{self, Comparison, Found, Object};
@@ -17,7 +17,7 @@ use crate::{StoreError, StoreOptions};
 static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let migrations = migrations().map(|migration| (migration.version, migration.text));
     objects::read(
-        [(5, include_str!("sql/schema/versions.sql"))]
+        [(5, include_str!("sql/schema/create_versions_table.sql"))]
             .into_iter()
             .chain(migrations)
             .chain([(REPEATABLE_VERSION, VIEWS)]),
@@ -25,7 +25,7 @@ static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
 });
 
 pub(super) async fn compare(session: &mut Session<'_>, table: &TableName) -> Result<Comparison, StoreError> {
-    let (recorded, wanted) = (applied(session, table).await?, Comparison::wanted(&OBJECTS, table));
+    let (recorded, wanted) = (read_schema_version(session, table).await?, Comparison::wanted(&OBJECTS, table));
     let list = wanted.iter().map(|name| legible(name).to_string()).collect::<Vec<_>>().join(", ");
     let found: Vec<Found> = session.rows(fill!(session.sql.catalog, table.schema().map(legible), fill!(list))).await?;
     // The catalog leaves out what the account has no privilege on. Only the error tells that from a missing table.

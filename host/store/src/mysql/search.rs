@@ -43,7 +43,7 @@ impl MySql {
         let Search { ids, time_ms, .. } = search;
         let moment = |ms: i64| fill!("(timestamp '1970-01-01 00:00:00' + interval ?1 * 1000 microsecond)", ms);
         let narrow = fill!(
-            self.sql.scope,
+            self.sql.search_scope,
             list(search.state_words()),
             *time_ms == Search::ALWAYS,
             moment(time_ms.start),
@@ -77,7 +77,7 @@ impl MySql {
         let contains = search.needle().map_or(fill!("true"), |needle| {
             let calls = fill!("replace(".repeat(needle.replacements.len()));
             let add = |arguments: Sql, [from, to]: &[String; 2]| fill!("?1, ?2, ?3)", arguments, from, to);
-            fill!(self.sql.contains, needle.text, calls, needle.replacements.iter().fold(fill!(""), add))
+            fill!(self.sql.contains_text, needle.text, calls, needle.replacements.iter().fold(fill!(""), add))
         });
         let has_topic = |pattern: &TopicPattern| match pattern {
             TopicPattern::Exact(topic) => fill!("m.topic = ?1", topic),
@@ -100,7 +100,7 @@ impl MySql {
         let states = list(search.state_words());
         let reasons = list(search.reason_words());
         fill!(
-            self.sql.matches,
+            self.sql.matches_search,
             states,
             recipient,
             reasons,

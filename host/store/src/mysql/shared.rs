@@ -71,7 +71,7 @@ fn group(pool: &Pool, options: &StoreOptions, sql: &Arc<Statements>, outbox: u64
 impl SharedDatabase for Shared {
     fn store(&self, options: &StoreOptions, member: Arc<Member>) -> Result<Store, StoreError> {
         let (id, sql) = (new_id(), Arc::new(Statements::new(&Names::mysql(&options.table))));
-        self.poller.add(&member, sql.poll.clone());
+        self.poller.add(&member, sql.batched_poll.clone());
         let group = |options: &StoreOptions, class| group(&self.pool, options, &sql, id, class);
         Ok(Store::over(Arc::new(MySql::assemble(options, sql.clone(), Some(member), group))))
     }
@@ -90,7 +90,8 @@ impl SharedDatabase for Shared {
 
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError> {
         let group = group(&self.pool, options, &self.sql, new_id(), Class::Admin);
-        let mut rows: Vec<(Text, Text, bool)> = group.rows(fill!(self.sql.identity, options.table.schema())).await?;
+        let mut rows: Vec<(Text, Text, bool)> =
+            group.rows(fill!(self.sql.database_identity, options.table.schema())).await?;
         let (server, database, ignores_case) = rows.pop().ok_or(sqlx::Error::RowNotFound)?;
         let table = format!("{:?}", (database.0, options.table.table()));
         Ok(format!("mysql {} {}", server.0, if ignores_case { table.to_lowercase() } else { table }))

@@ -95,7 +95,7 @@ struct Arranged {
 pub(super) type Promoted = BTreeMap<Vec<u8>, Vec<Uuid>>;
 
 /// Reads the first due messages of a lane.
-pub(super) async fn due(
+pub(super) async fn due_with_keys(
     session: &mut Session<'_>,
     lane: &Lane,
     window: i64,
@@ -106,17 +106,17 @@ pub(super) async fn due(
     if window == 0 {
         return Ok(Vec::new());
     }
-    let (has_turn, only_first) = (has_turn(session.sql, lane), pick == Pick::FirstAttempts);
+    let (has_slot, only_first) = (has_slot(session.sql, lane), pick == Pick::FirstAttempts);
     let start = start(session.sql, starts.of(&lane.topic));
-    session.rows(fill!(session.sql.due, lane.topic, window, lapses_max, has_turn, only_first, start)).await
+    session.rows(fill!(session.sql.due_with_keys, lane.topic, window, lapses_max, has_slot, only_first, start)).await
 }
 
 pub(super) fn start(sql: &Statements, position: Position) -> Sql {
-    if position.due_us > 0 { fill!(sql.start, position.due_us, position.id.0) } else { fill!("true") }
+    if position.due_us > 0 { fill!(sql.is_from_position, position.due_us, position.id.0) } else { fill!("true") }
 }
 
-pub(super) fn has_turn(sql: &Statements, lane: &Lane) -> Sql {
-    fill!(sql.has_turn, matches!(lane.order, Order::ByKey { .. }), KEY_FAILURES_MAX)
+pub(super) fn has_slot(sql: &Statements, lane: &Lane) -> Sql {
+    fill!(sql.has_slot, matches!(lane.order, Order::ByKey { .. }), KEY_FAILURES_MAX)
 }
 
 /// Arranges the free keys of these lanes and the keys of their due messages. Returns how many changed.
@@ -131,7 +131,7 @@ pub(super) async fn arrange_lanes(
     let (sql, mut changed) = (session.sql, 0);
     for lane in lanes {
         let (mut asked, mut new) = (Asked::default(), BTreeSet::new());
-        for message in due(session, lane, window(lanes, mode), u32::MAX, pick, starts).await? {
+        for message in due_with_keys(session, lane, window(lanes, mode), u32::MAX, pick, starts).await? {
             let Some(key) = message.key.filter(|_| mode == ArrangeMode::Idle || message.is_free) else { continue };
             if message.is_new {
                 new.insert(key.clone());
@@ -142,8 +142,12 @@ pub(super) async fn arrange_lanes(
         if !new.is_empty() {
             session.queue(fill!(sql.add_keys, list(new.iter().map(|key| fill!("(?1, ?2)", lane.topic, key)))));
         }
-        let free =
-            fill!(sql.free_keys, lane.topic, keys_max(lanes).min(FREE_KEYS_MAX), free_from.of(&lane.topic).due_us);
+        let free = fill!(
+            sql.keys_with_free_slot,
+            lane.topic,
+            keys_max(lanes).min(FREE_KEYS_MAX),
+            free_from.of(&lane.topic).due_us
+        );
         asked.keys.extend(session.column::<Name>(free).await?);
         changed += arrange_keys(session, lane.topic.as_bytes(), lanes, mode, pick, asked).await?.changed;
     }
@@ -208,7 +212,7 @@ async fn arrange_keys(
     let mut changes = arrange(rows, lane, mode, pick, &updates);
     let yielded: Vec<Uuid> = changes.iter().filter_map(|change| unhex(change.yielded.as_ref()?)).collect();
     if !yielded.is_empty() {
-        let lock = fill!(session.sql.lock, list(yielded), list(["pending"]), fill!("skip locked"));
+        let lock = fill!(session.sql.lock_messages, list(yielded), list(["pending"]), fill!("skip locked"));
         let ours: HashSet<String> = session.column(lock).await?.into_iter().map(hex).collect();
         changes.retain(|change| change.yielded.as_ref().is_none_or(|id| ours.contains(id)));
     }
@@ -252,7 +256,7 @@ async fn write_messages(
     if ids.is_empty() {
         return Ok(Arranged { changed: changes.len() as u64, given: Vec::new() });
     }
-    let lock = fill!(sql.lock, list(ids), list(["pending", "processing", "held"]), fill!("skip locked"));
+    let lock = fill!(sql.lock_messages, list(ids), list(["pending", "processing", "held"]), fill!("skip locked"));
     let ours: HashSet<String> = session.column(lock).await?.into_iter().map(hex).collect();
     let (mut given, mut held, mut complete) = (Vec::new(), Vec::new(), 0);
     for change in changes {
@@ -265,7 +269,7 @@ async fn write_messages(
         given.extend(change.given.iter().filter(|id| ours.contains(*id)).filter_map(|id| unhex(id)));
         held.extend(change.held.iter().filter(|id| ours.contains(*id)).filter_map(|id| unhex(id)));
     }
-    for (statement, ids) in [(&sql.let_go, &given), (&sql.hold, &held)] {
+    for (statement, ids) in [(&sql.unhold_messages, &given), (&sql.hold_messages, &held)] {
         if !ids.is_empty() {
             session.queue(fill!(statement, list(ids)));
         }
@@ -286,10 +290,10 @@ fn write_keys(session: &mut Session<'_>, topic: &[u8], keys: &[LockedKey], chang
         }
     }
     if !rows.is_empty() {
-        session.queue(fill!(session.sql.write_turns, list(rows)));
+        session.queue(fill!(session.sql.write_key_slots, list(rows)));
     }
     if !over.is_empty() {
-        session.queue(fill!(session.sql.forget_keys, topic, list(over)));
+        session.queue(fill!(session.sql.delete_keys, topic, list(over)));
     }
 }
 

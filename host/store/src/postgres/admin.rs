@@ -86,14 +86,21 @@ impl Database for Postgres {
         after: Option<MessageId>,
         limit: u32,
     ) -> Result<Vec<SummaryRow>, StoreError> {
-        self.rows(query!(self.sql.list, state.map(State::as_str), topic.as_deref(), reason.as_deref(), after, limit))
-            .await
+        self.rows(query!(
+            self.sql.list_messages,
+            state.map(State::as_str),
+            topic.as_deref(),
+            reason.as_deref(),
+            after,
+            limit
+        ))
+        .await
     }
 
     async fn discard_ids(&self, ids: &[MessageId], states: &[State], limit: u32) -> Result<u64, StoreError> {
         let states = Vec::from_iter(states.iter().map(State::to_string));
         let discard = self.bound(query!(self.sql.discard, ids, states, limit));
-        let free_keys = self.bound(query!(self.sql.free_discarded));
+        let free_keys = self.bound(query!(self.sql.free_discarded_slots));
         let discarded = self.people.transact(move |connection| {
             Box::pin(async move {
                 let rows = discard.fetch_all(&mut *connection).await?;
@@ -113,7 +120,7 @@ impl Database for Postgres {
     }
 
     async fn release_held(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
-        let rows: Vec<(i64,)> = self.rows(query!(self.sql.unorder, topic, limit)).await?;
+        let rows: Vec<(i64,)> = self.rows(query!(self.sql.unhold_topic, topic, limit)).await?;
         Ok(rows.first().map_or(0, |(changed,)| changed.unsigned_abs()))
     }
 
@@ -153,15 +160,15 @@ impl Database for Postgres {
         Ok(self.sql.set_payload.with([("new_payload", value.into())]))
     }
 
-    async fn write_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
-        let add = self.bound(query!(self.sql.add_tallies)).bind(Period::ALL.map(Period::slot_ms));
+    async fn write_rollups(&self, tallies: &[Tally]) -> Result<(), StoreError> {
+        let add = self.bound(query!(self.sql.add_rollups)).bind(Period::ALL.map(Period::slot_ms));
         let add = add.bind(Period::ALL.map(Period::slots)).bind(json!(tallies).to_string());
         self.people.run(move |connection| Box::pin(add.execute(connection))).await.map(drop)
     }
 
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
         let ids: Vec<MessageId> = messages.iter().map(|one| one.id).collect();
-        checkpoints_deleted(self.execute(query!(self.sql.requeue_checkpoints, &ids[..])).await)?;
+        checkpoints_deleted(self.execute(query!(self.sql.clear_delivered_checkpoints, &ids[..])).await)?;
         self.execute(query!(self.sql.requeue, &ids[..], requeue_json(messages))).await
     }
 

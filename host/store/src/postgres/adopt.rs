@@ -182,7 +182,7 @@ pub(super) async fn examine(connection: &mut PgConnection, names: &Names) -> Res
 }
 
 async fn columns(connection: &mut PgConnection, names: &Names, tables: Vec<String>) -> Result<Vec<Column>, StoreError> {
-    let sql = AssertSqlSafe(Statements::new(names).columns.clone());
+    let sql = AssertSqlSafe(Statements::new(names).table_columns.clone());
     Ok(sqlx::query_as(sql).bind(tables).persistent(false).fetch_all(connection).await?)
 }
 

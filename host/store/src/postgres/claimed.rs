@@ -17,7 +17,7 @@ const ORIGIN_US: i64 = 946_684_800_000_000;
 /// 1970.
 const CREATED_AT_MS_MAX: i64 = 253_402_300_799_999;
 
-/// Reads a row that begins with the columns of claimed.sql.
+/// Reads a row that begins with the columns of claimed_columns.sql.
 pub(super) fn claim(row: &PgRow) -> Result<Taken, Error> {
     let headers_json = text(&row.try_get_raw(5)?)?;
     let message = Message {

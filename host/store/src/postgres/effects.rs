@@ -47,7 +47,7 @@ impl Postgres {
                 .bind(column(copies, |copy| json!(copy.headers).to_string()))
                 .bind(column(copies, |copy| copy.dedup_scope.as_str()))
         });
-        let publish = self.fenced(&self.sql.publish_drafts, drafts.iter().map(|(held, _)| held)).map(|query| {
+        let publish = self.fenced(&self.sql.publish_follow_ups, drafts.iter().map(|(held, _)| held)).map(|query| {
             query
                 .bind(column(drafts, |draft| draft.topic.as_str()))
                 .bind(column(drafts, |draft| draft.key.as_deref()))
@@ -55,7 +55,7 @@ impl Postgres {
                 .bind(column(drafts, |draft| json!(draft.headers).to_string()))
                 .bind(column(drafts, |draft| milliseconds(draft.delay)))
         });
-        let forget = self.fenced(&self.sql.forget_checkpoints, checkpoints.iter());
+        let forget = self.fenced(&self.sql.clear_checkpoints, checkpoints.iter());
         [copy, publish, forget].into_iter().flatten().collect()
     }
 

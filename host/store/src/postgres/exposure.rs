@@ -32,12 +32,12 @@ fn names(table: &TableName, meant: Objects) -> Names {
         OBJECTS.iter().filter(|object| object.table.is_empty() && (meant == Objects::All || object.name != "{table}"));
     let objects = Vec::from_iter(objects.map(|object| literal(&names.write_into(&object.name))));
     names.set("object_names", objects.join(",\n        "));
-    names.set_fragment("exposed", include_str!("sql/fragments/exposed.sql"));
+    names.set_fragment("exposed_privileges", include_str!("sql/fragments/exposed_privileges.sql"));
     names
 }
 
 async fn find(connection: &mut PgConnection, table: &TableName, meant: Objects) -> Result<Option<Excess>, StoreError> {
-    let query = sqlx::query_as(AssertSqlSafe(names(table, meant).write_into("{exposed}"))).persistent(false);
+    let query = sqlx::query_as(AssertSqlSafe(names(table, meant).write_into("{exposed_privileges}"))).persistent(false);
     let (roles, fixes): (Vec<Vec<String>>, Vec<String>) = query.fetch_all(connection).await?.into_iter().unzip();
     let roles = Vec::from_iter(BTreeSet::from_iter(roles.concat())).join(", ");
     Ok((!fixes.is_empty()).then(|| Excess { roles, fix: fixes.join("; ") }))
@@ -53,7 +53,11 @@ pub(super) async fn examine(connection: &mut PgConnection, table: &TableName) ->
 }
 
 /// Call it only in the transaction that creates the outbox. An application may rely on the grants of an existing one.
-pub(super) async fn withhold(connection: &mut PgConnection, table: &TableName, new: Objects) -> Result<(), StoreError> {
+pub(super) async fn revoke_default_privileges(
+    connection: &mut PgConnection,
+    table: &TableName,
+    new: Objects,
+) -> Result<(), StoreError> {
     if let Some(Excess { roles, fix }) = find(connection, table, new).await? {
         sqlx::raw_sql(AssertSqlSafe(fix)).execute(connection).await?;
         info!(
@@ -63,10 +67,11 @@ pub(super) async fn withhold(connection: &mut PgConnection, table: &TableName, n
     Ok(())
 }
 
-/// Makes printed migrations do the same as [`withhold`].
+/// Makes printed migrations do the same as [`revoke_default_privileges`].
 pub(super) fn around(migrations: &str, table: &TableName) -> String {
     let names = names(table, Objects::All);
-    let [first, last] = [include_str!("sql/schema/note_if_new.sql"), include_str!("sql/schema/withhold.sql")]
-        .map(|sql| names.write_into(sql));
+    let [first, last] =
+        [include_str!("sql/schema/remember_if_new.sql"), include_str!("sql/schema/revoke_default_privileges.sql")]
+            .map(|sql| names.write_into(sql));
     format!("{first}\n{migrations}\n{last}")
 }

@@ -86,7 +86,7 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
         _ => Vec::new(),
     };
     refuse_by_hand(&odd, &names, table)?;
-    execute(&mut transaction, sql.versions.clone()).await?;
+    execute(&mut transaction, sql.create_versions_table.clone()).await?;
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
         execute(&mut transaction, names.write_into(migration.text)).await?;
     }
@@ -99,7 +99,7 @@ async fn apply(connection: &mut PgConnection, options: &StoreOptions) -> Result<
         execute(&mut transaction, sql.repair_rows.clone()).await?;
         comparison.log_creation();
         let new = if is_new { exposure::Objects::All } else { exposure::Objects::BesideAdoptedTable };
-        exposure::withhold(&mut transaction, table, new).await?;
+        exposure::revoke_default_privileges(&mut transaction, table, new).await?;
     }
     transaction.commit().await?;
     if is_adopted {
@@ -137,12 +137,12 @@ pub(super) async fn record_versions(
     versions: RangeInclusive<i64>,
     is_new: bool,
 ) -> Result<(), StoreError> {
-    execute(connection, records(&Statements::new(names).record, MIGRATIONS, versions, is_new)).await
+    execute(connection, records(&Statements::new(names).record_migration, MIGRATIONS, versions, is_new)).await
 }
 
 /// Whether this role can and should replace the routines.
 pub(super) async fn is_outdated(connection: &mut PgConnection, names: &Names) -> Result<bool, StoreError> {
-    let outdated = sqlx::query_scalar(AssertSqlSafe(Statements::new(names).outdated.clone()));
+    let outdated = sqlx::query_scalar(AssertSqlSafe(Statements::new(names).routines_outdated.clone()));
     Ok(outdated.bind(i64::from(REVISION)).persistent(false).fetch_one(connection).await?)
 }
 
@@ -184,7 +184,7 @@ pub(crate) async fn enable_features(options: &StoreOptions, is_enabled: bool) ->
         sqlx::raw_sql(AssertSqlSafe(drop)).execute(&mut connection).await?;
     }
     if index != Some((false,)) {
-        sqlx::raw_sql(AssertSqlSafe(sql.endpoint_index.clone())).execute(&mut connection).await?;
+        sqlx::raw_sql(AssertSqlSafe(sql.create_endpoint_index.clone())).execute(&mut connection).await?;
     }
     if !is_enabled {
         sqlx::raw_sql(AssertSqlSafe(sql.enable_features.clone())).execute(&mut connection).await?;
@@ -214,7 +214,7 @@ pub(crate) async fn index_keys(options: &StoreOptions) -> Result<(), StoreError>
     if super::session::ask(&mut connection, sql.has_key_index.clone()).await? == Some((0_i64,)) {
         // A concurrent build that was interrupted leaves an invalid index behind.
         execute(&mut connection, names.write_into("drop index concurrently if exists {schema}.{key_index}")).await?;
-        execute(&mut connection, sql.key_index.clone()).await?;
+        execute(&mut connection, sql.create_key_index.clone()).await?;
     }
     let _ = connection.close().await;
     Ok(())
@@ -247,13 +247,18 @@ pub(super) async fn exists(connection: &mut PgConnection, names: &Names, table: 
 }
 
 /// Reads the bookkeeping table if it exists: a query on a missing table would end the transaction.
-pub(super) async fn applied(connection: &mut PgConnection, names: &Names) -> Result<Option<VersionRow>, StoreError> {
+pub(super) async fn read_schema_version(
+    connection: &mut PgConnection,
+    names: &Names,
+) -> Result<Option<VersionRow>, StoreError> {
     let sql = Statements::new(names);
     if !exists(connection, names, "{versions}").await? {
         return Ok(None);
     }
-    let applied =
-        sqlx::query_as(AssertSqlSafe(sql.applied.clone())).persistent(false).fetch_optional(&mut *connection).await?;
+    let applied = sqlx::query_as(AssertSqlSafe(sql.schema_version.clone()))
+        .persistent(false)
+        .fetch_optional(&mut *connection)
+        .await?;
     if applied.is_none()
         && let Some(hidden) = notices::row_security(connection, names).await?
     {
@@ -265,7 +270,7 @@ pub(super) async fn applied(connection: &mut PgConnection, names: &Names) -> Res
 pub(crate) fn print(table: &TableName) -> String {
     let names = Names::postgres_schema(table);
     let sql = Statements::new(&names);
-    let migrations = crate::schema::print(&names, &sql.versions, &sql.record, MIGRATIONS);
+    let migrations = crate::schema::print(&names, &sql.create_versions_table, &sql.record_migration, MIGRATIONS);
     exposure::around(&format!("{migrations}\n{}", names.write_into(REPEATABLE)), table)
 }
 

@@ -42,23 +42,27 @@ pub(crate) use shared::Shared;
 
 crate::statement::statements! {
     "sql/delivery": claim claim_by_key window_start renew release settle settle_delete
-        settle_delete_keyless settle_update_keyless set_aside sleepers wake_sleepers;
-    "sql/polling": due_topics poll sleep awake;
-    "sql/keys": read_turns write_turns held_first_attempts free_discarded unorder;
-    "sql/follow_ups": publish_drafts publish_copies;
-    "sql/checkpoints": save saved forget_checkpoints requeue_checkpoints;
+        settle_delete_keyless settle_update_keyless quarantine_unclaimable delayed_messages
+        make_delayed_due;
+    "sql/polling": due_topics batched_poll register_idle_relay unregister_idle_relay;
+    "sql/keys": read_key_slots write_key_slots held_first_attempts free_discarded_slots
+        unhold_topic;
+    "sql/follow_ups": publish_follow_ups publish_copies;
+    "sql/checkpoints": save_checkpoint load_checkpoint clear_checkpoints
+        clear_delivered_checkpoints;
     "sql/messages": discard;
     "sql/search": scan scan_failures;
     "sql/replay": requeue;
     "sql/endpoints": endpoints_hidden;
-    "sql/stats": add_tallies;
+    "sql/stats": add_rollups;
     "sql/retention": purge_delivered purge_dead vacuum vacuum_pages;
-    "sql/schema": versions record outdated catalog columns details routine_settings endpoint_index
-        endpoint_index_invalid key_index was_emptied payload_is_bytea error_chars_max repair_rows
-        sequence advance_sequence;
+    "sql/schema": create_versions_table record_migration routines_outdated catalog table_columns
+        schema_defects routine_settings create_endpoint_index endpoint_index_invalid
+        create_key_index was_emptied payload_is_bytea error_chars_max repair_rows sequence_position
+        advance_sequence;
     "sql/diagnostics": doctor_server doctor_table oldest_snapshot row_security unpublished_columns
-        relays lacks_privilege;
-    "../database/sql/cancellations": long_lease;
+        foreign_relay lacks_privilege;
+    "../database/sql/cancellations": record_long_lease;
     "../database/sql/schema": enable_features;
 }
 

@@ -31,9 +31,9 @@ pub(super) async fn look(connection: &mut PgConnection, options: &StoreOptions) 
     let mut asked = connection.begin().await?;
     let hidden = row_security(&mut asked, &names).await?;
     let odd = adopt::examine(&mut asked, &names).await?;
-    let details = repair::details(&mut asked, &Names::postgres_schema(&options.table)).await?.into_iter();
-    let details = details.map(|detail| detail.found).reduce(|all, one| format!("{all}; {one}"));
-    let details = details.map(|found| Finding::warn("schema details", found, "run \"outboxd migrate\""));
+    let defects = repair::schema_defects(&mut asked, &Names::postgres_schema(&options.table)).await?.into_iter();
+    let defects = defects.map(|defect| defect.found).reduce(|all, one| format!("{all}; {one}"));
+    let defects = defects.map(|found| Finding::warn("schema details", found, "run \"outboxd migrate\""));
     let schema: Option<String> =
         sqlx::query_scalar("select current_schema()::text").persistent(false).fetch_one(&mut *asked).await?;
     let citus = citus::doctor::examine(&mut asked, options).await?;
@@ -50,7 +50,7 @@ pub(super) async fn look(connection: &mut PgConnection, options: &StoreOptions) 
     ];
     Ok(always
         .into_iter()
-        .chain(details)
+        .chain(defects)
         .chain(citus)
         .chain(exposed)
         .chain(unpublished)

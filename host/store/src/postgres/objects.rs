@@ -38,10 +38,12 @@ pub(super) const REPEATABLE: &str = concat!(
 
 pub(super) static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
-    let latest = [REPEATABLE, include_str!("sql/schema/endpoint_index.sql")].map(|text| (REPEATABLE_VERSION, text));
-    let mut objects =
-        objects::read([(1, include_str!("sql/schema/versions.sql"))].into_iter().chain(migrations).chain(latest));
-    // An adopted table may have another one. `details.sql` finds a table that has none.
+    let latest =
+        [REPEATABLE, include_str!("sql/schema/create_endpoint_index.sql")].map(|text| (REPEATABLE_VERSION, text));
+    let mut objects = objects::read(
+        [(1, include_str!("sql/schema/create_versions_table.sql"))].into_iter().chain(migrations).chain(latest),
+    );
+    // An adopted table may have another one. `schema_defects.sql` finds a table that has none.
     objects.retain(|object| (object.kind, &*object.table) != (Kind::PrimaryKey, "{table}"));
     // It is optional.
     objects.retain(|object| object.name != "{key_index}");

@@ -17,7 +17,7 @@ use crate::change::{Change, only_deletes};
 use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
 use crate::database::{Database, query};
 use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
-use crate::effects::{Effects, lease_status, saved};
+use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::lookahead::Edge;
 use crate::polling;
 use crate::row::{HeldRow, fence, in_order, milliseconds, of_lanes, statuses};
@@ -46,7 +46,7 @@ impl DeliveryStore for Postgres {
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
-        let query = sqlx::query(AssertSqlSafe(self.sql.save.clone()));
+        let query = sqlx::query(AssertSqlSafe(self.sql.save_checkpoint.clone()));
         let query = query.bind(held.id.0).bind(held.lease_id.0).bind(checkpoint.to_column());
         let rows = self.checkpoints.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected();
         self.made_dead(rows);
@@ -54,9 +54,9 @@ impl DeliveryStore for Postgres {
     }
 
     async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
-        let query = sqlx::query_scalar(AssertSqlSafe(self.sql.saved.clone()));
+        let query = sqlx::query_scalar(AssertSqlSafe(self.sql.load_checkpoint.clone()));
         let query = query.bind(held.id.0).bind(held.lease_id.0);
-        self.checkpoints.run(move |connection| Box::pin(query.fetch_optional(connection))).await.map(saved)
+        self.checkpoints.run(move |connection| Box::pin(query.fetch_optional(connection))).await.map(loaded_checkpoint)
     }
 
     async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
@@ -97,7 +97,7 @@ impl DeliveryStore for Postgres {
     }
 
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
-        self.long_lease.announce(terms.lease, async { self.execute(query!(self.sql.long_lease)).await }).await?;
+        self.long_lease.announce(terms.lease, async { self.execute(query!(self.sql.record_long_lease)).await }).await?;
         claim(self, lanes, terms).await
     }
 
@@ -157,7 +157,7 @@ impl DeliveryStore for Postgres {
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
-        let query = sqlx::query_as(AssertSqlSafe(self.sql.sleepers.clone()));
+        let query = sqlx::query_as(AssertSqlSafe(self.sql.delayed_messages.clone()));
         let query = query.bind(page.topic.to_owned()).bind(page.start().due_us).bind(page.start().id.0);
         let query = query.bind(milliseconds(page.within)).bind(i64::from(page.limit)).bind(kind.reason());
         kind.page(self.people.run(move |connection| Box::pin(query.fetch_all(connection))).await?, page.limit)
@@ -165,7 +165,7 @@ impl DeliveryStore for Postgres {
 
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
         let (ids, due_us): (Vec<Uuid>, Vec<i64>) = messages.iter().map(|one| (one.id.0, one.due_us)).unzip();
-        let query = sqlx::query(AssertSqlSafe(self.sql.wake_sleepers.clone()));
+        let query = sqlx::query(AssertSqlSafe(self.sql.make_delayed_due.clone()));
         let query = query.bind(ids).bind(due_us);
         let woken = self.claims.run(move |connection| Box::pin(query.execute(connection))).await?.rows_affected();
         self.made_dead(woken);

@@ -35,7 +35,7 @@ impl Postgres {
     }
 
     /// Claims for lanes of one kind. If the database refuses, each topic is claimed alone, and the messages that it
-    /// refuses are set aside.
+    /// refuses are quarantined.
     pub(super) async fn claim_past_refused(
         &self,
         lanes: &[Lane],
@@ -48,7 +48,7 @@ impl Postgres {
         let mut rows = Vec::new();
         for lane in lanes {
             let claimed = match self.claim_lanes(std::slice::from_ref(lane), sql, terms, starts).await {
-                Err(StoreError::Refused(error)) => self.set_aside(lane, &error).await.map(|()| Vec::new()),
+                Err(StoreError::Refused(error)) => self.quarantine_unclaimable(lane, &error).await.map(|()| Vec::new()),
                 claimed => claimed,
             };
             // An error must not drop messages that are leased already.
@@ -61,11 +61,11 @@ impl Postgres {
         Ok(rows)
     }
 
-    /// Sets aside the messages of a topic that cannot be claimed. The next claim takes the others.
-    async fn set_aside(&self, lane: &Lane, error: &str) -> Result<(), StoreError> {
-        let (topic, sql) = (lane.topic.to_string(), AssertSqlSafe(self.sql.set_aside.clone()));
+    /// Dead-letters or delays the messages of a topic that cannot be claimed. The next claim takes the others.
+    async fn quarantine_unclaimable(&self, lane: &Lane, error: &str) -> Result<(), StoreError> {
+        let (topic, sql) = (lane.topic.to_string(), AssertSqlSafe(self.sql.quarantine_unclaimable.clone()));
         warn!("a message of topic {topic:?} cannot be claimed and is set aside: {error}");
-        let setting_aside = self.claims.transact(move |connection| {
+        let quarantining = self.claims.transact(move |connection| {
             Box::pin(async move {
                 let suspected = sqlx::query("select set_config('outboxd.suspected', $1, true)").bind(topic);
                 suspected.persistent(false).execute(&mut *connection).await?;
@@ -73,7 +73,7 @@ impl Postgres {
                 Ok(())
             })
         });
-        match setting_aside.await {
+        match quarantining.await {
             Err(StoreError::Refused(error)) => {
                 self.refusals.log(
                     "the database rejects both claiming a message and setting it aside; the message blocks its topic",

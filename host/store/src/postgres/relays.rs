@@ -24,7 +24,7 @@ pub async fn foreign_relay(options: &StoreOptions, has_siblings: bool) -> Result
         let mut connection = connector(options)?.open().await?.connection;
         // Behind a pooler only a transaction is served by one backend.
         let mut transaction = connection.begin().await?;
-        let query = sqlx::query_scalar(AssertSqlSafe(Statements::of(options).relays.clone())).bind(has_siblings);
+        let query = sqlx::query_scalar(AssertSqlSafe(Statements::of(options).foreign_relay.clone())).bind(has_siblings);
         let address = query.persistent(false).fetch_optional(&mut *transaction).await?;
         transaction.rollback().await?;
         connection.close().await.ok();

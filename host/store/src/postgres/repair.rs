@@ -7,7 +7,7 @@ use outboxd_core::TableName;
 use sqlx::postgres::PgConnection;
 use sqlx::{AssertSqlSafe, Connection};
 
-use super::migrate::{applied, begin_migration, execute, open, record_versions, tries_again};
+use super::migrate::{begin_migration, execute, open, read_schema_version, record_versions, tries_again};
 use super::objects::{MIGRATIONS, OBJECTS, REPEATABLE};
 use super::{Statements, adopt};
 use crate::from_row::from_row;
@@ -21,23 +21,23 @@ use crate::{StoreError, StoreOptions};
 pub(super) async fn compare(connection: &mut PgConnection, table: &TableName) -> Result<Comparison, StoreError> {
     let names = Names::postgres_schema(table);
     adopt::refuse_foreign(connection, &names).await?;
-    let recorded = applied(connection, &names).await?;
+    let recorded = read_schema_version(connection, &names).await?;
     let catalog = sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone())).persistent(false);
     let catalog = catalog.bind(table.schema_or_default()).bind(Comparison::wanted(&OBJECTS, table));
     Ok(Comparison::new(&OBJECTS, (table, &names), recorded, &catalog.fetch_all(connection).await?, &|_| true))
 }
 
 from_row! {
-    /// A row of `details.sql`.
-    pub(super) struct Detail {
+    /// A row of `schema_defects.sql`.
+    pub(super) struct Defect {
         pub(super) found: String,
         fix: String,
     }
 }
 
 /// Finds lost grants, keys and defaults, and disabled triggers.
-pub(super) async fn details(connection: &mut PgConnection, names: &Names) -> Result<Vec<Detail>, StoreError> {
-    let sql = AssertSqlSafe(Statements::new(names).details.clone());
+pub(super) async fn schema_defects(connection: &mut PgConnection, names: &Names) -> Result<Vec<Defect>, StoreError> {
+    let sql = AssertSqlSafe(Statements::new(names).schema_defects.clone());
     Ok(sqlx::query_as(sql).persistent(false).fetch_all(connection).await?)
 }
 
@@ -125,9 +125,9 @@ async fn repair_in_transaction(
             execute(&mut transaction, names.write_into(&odd.fix)).await?;
             found.push(odd.found);
         }
-        for detail in details(&mut transaction, names).await? {
-            execute(&mut transaction, detail.fix).await?;
-            found.push(detail.found);
+        for defect in schema_defects(&mut transaction, names).await? {
+            execute(&mut transaction, defect.fix).await?;
+            found.push(defect.found);
         }
     }
     let after = compare(&mut transaction, table).await?;

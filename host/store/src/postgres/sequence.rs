@@ -10,7 +10,7 @@ use crate::doctor::Finding;
 use crate::statement::Names;
 use crate::{StoreError, StoreOptions};
 
-/// Covers the positions that `sequence.sql` misses, since no index has them.
+/// Covers the positions that `sequence_position.sql` misses, since no index has them.
 const MARGIN: i64 = 1_000_000;
 
 pub(super) fn judge(given: i64, highest: i64, sequence: &str) -> Finding {
@@ -51,7 +51,7 @@ pub(super) async fn advance_if_behind(connection: &mut PgConnection, options: &S
 async fn read_positions(transaction: &mut PgConnection, names: &Names) -> Result<(i64, i64), StoreError> {
     let lock = names.write_into("set local lock_timeout = '200ms'; set local statement_timeout = '5s'; select pg_advisory_xact_lock(hashtextextended({seq_literal}, 0))");
     sqlx::raw_sql(AssertSqlSafe(lock)).execute(&mut *transaction).await?;
-    Ok(sqlx::query_as(AssertSqlSafe(Statements::new(names).sequence.clone()))
+    Ok(sqlx::query_as(AssertSqlSafe(Statements::new(names).sequence_position.clone()))
         .persistent(false)
         .fetch_one(transaction)
         .await?)

@@ -86,7 +86,7 @@ fn settings(options: &StoreOptions, purpose: Purpose) -> Vec<(&'static str, Stri
             ("plan_cache_mode", "force_generic_plan"),
             ("enable_seqscan", "off"),
             ("enable_tidscan", "on"),
-            // A bitmap scan reads every old version of a key, where key_of.sql stops at the newest.
+            // A bitmap scan reads every old version of a key, where from_key_row.sql stops at the newest.
             ("enable_bitmapscan", "off"),
         ],
         Purpose::Settles => &[

@@ -110,7 +110,7 @@ fn borrow(pool: &Pool, options: &StoreOptions, outbox: u64, purpose: Purpose) ->
 impl SharedDatabase for Shared {
     fn store(&self, options: &StoreOptions, member: Arc<Member>) -> Result<Store, StoreError> {
         let (id, sql) = (new_id(), Statements::of(options));
-        self.poller.add(&member, sql.poll.clone());
+        self.poller.add(&member, sql.batched_poll.clone());
         let unpooled = StoreOptions { pooler: Pooler::None, ..options.clone() };
         let vacuums = self.direct.as_ref().map(|pool| group(pool, &unpooled, id, Purpose::Vacuum));
         let parts = Parts {
@@ -138,7 +138,7 @@ impl SharedDatabase for Shared {
 
     async fn identity(&self, options: &StoreOptions) -> Result<String, StoreError> {
         let connections = self.for_opening(options);
-        let query = sqlx::raw_sql(include_str!("sql/connection/identity.sql"));
+        let query = sqlx::raw_sql(include_str!("sql/connection/database_identity.sql"));
         let row = connections.run(move |session| Box::pin(query.fetch_one(&mut session.connection))).await?;
         let database: String = row.try_get(0)?;
         let shard = options.shard.map(|shard| shard.id);

@@ -86,8 +86,8 @@ impl SharedListener {
             channel: options.table.channel(),
             signal,
             relay: Uuid::new_v4(),
-            sleep: sql.sleep.clone(),
-            awake: sql.awake.clone(),
+            register: sql.register_idle_relay.clone(),
+            unregister: sql.unregister_idle_relay.clone(),
         };
         Listener::with_task(self.channels.state.subscribe(), |asleep| sleeper.announce(asleep))
     }
@@ -180,8 +180,8 @@ struct Sleeper {
     channel: String,
     signal: Arc<Signal>,
     relay: Uuid,
-    sleep: Arc<str>,
-    awake: Arc<str>,
+    register: Arc<str>,
+    unregister: Arc<str>,
 }
 
 impl Sleeper {
@@ -220,8 +220,8 @@ impl Sleeper {
 
     async fn write(&self, group: &Group, is_asleep: bool, believed_for: Duration) -> Result<(), StoreError> {
         let query = match is_asleep {
-            true => sqlx::query(AssertSqlSafe(self.sleep.clone())).bind(self.relay).bind(milliseconds(believed_for)),
-            false => sqlx::query(AssertSqlSafe(self.awake.clone())).bind(self.relay),
+            true => sqlx::query(AssertSqlSafe(self.register.clone())).bind(self.relay).bind(milliseconds(believed_for)),
+            false => sqlx::query(AssertSqlSafe(self.unregister.clone())).bind(self.relay),
         };
         group.run(move |connection| Box::pin(query.persistent(false).execute(connection))).await.map(drop)
     }

@@ -1,7 +1,7 @@
 //! Per-key slots on PostgreSQL. One statement reads the keys, and after they are arranged, another writes those whose
 //! change still applies.
 //!
-//! There is no transaction, so a relay that freezes in between holds no lock. `write_turns.sql` locks keys before
+//! There is no transaction, so a relay that freezes in between holds no lock. `write_key_slots.sql` locks keys before
 //! messages and skips locked rows, while settles lock messages first: that avoids deadlocks. The planner has no useful
 //! statistics for the keys table, so each key is looked up by itself and written by its place.
 //!
@@ -29,11 +29,11 @@ impl Postgres {
         pick: Pick,
         starts: &Starts,
     ) -> Result<u64, StoreError> {
-        let mut rows = self.read_turns(lanes, mode, pick, starts).await?;
+        let mut rows = self.read_key_slots(lanes, mode, pick, starts).await?;
         let added = rows.iter().filter(|row| row.is_new() && row.head.is_some()).count() as u64;
         if rows.iter().any(|row| row.is_new() && row.head.is_none()) {
             // A statement does not see rows that it adds itself.
-            rows = self.read_turns(lanes, mode, pick, starts).await?;
+            rows = self.read_key_slots(lanes, mode, pick, starts).await?;
         }
         rows.extend(self.first_attempts(lacking_first_attempts(&rows, lanes), per_key_max(lanes)).await?);
         let changes = arrange(rows, lanes, mode, pick, &HashMap::new());
@@ -41,7 +41,7 @@ impl Postgres {
             return Ok(added);
         }
         let changes = serde_json::json!(changes).to_string();
-        let sql = AssertSqlSafe(self.sql.write_turns.clone());
+        let sql = AssertSqlSafe(self.sql.write_key_slots.clone());
         let written: i64 = self
             .claims
             .run(move |connection| Box::pin(sqlx::query_scalar(sql).bind(changes).fetch_one(connection)))
@@ -49,7 +49,7 @@ impl Postgres {
         Ok(added + written.max(0) as u64)
     }
 
-    async fn read_turns(
+    async fn read_key_slots(
         &self,
         lanes: &[Lane],
         mode: ArrangeMode,
@@ -60,7 +60,7 @@ impl Postgres {
         let (_, free_us, _) = start_columns(lanes.iter().map(|lane| &lane.topic), &self.claim_state.bounds_of(lanes));
         let (window, keys, per_key) = (window(lanes, mode), keys_max(lanes), per_key_max(lanes));
         let are_ordered = are_ordered(lanes);
-        let sql = AssertSqlSafe(self.sql.read_turns.clone());
+        let sql = AssertSqlSafe(self.sql.read_key_slots.clone());
         self.claims
             .run(move |connection| {
                 let query = sqlx::query_as(sql).bind(topics).bind(window).bind(keys);

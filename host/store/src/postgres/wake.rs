@@ -317,9 +317,11 @@ impl Work {
     /// Writes or deletes the sleeper's row, which also tests whether the connection is alive.
     async fn say(&self, listener: &mut PgListener) -> Result<(), StoreError> {
         let query = if *self.asleep.borrow() && self.muted_polls == 0 {
-            sqlx::query(AssertSqlSafe(self.sql.sleep.clone())).bind(self.relay).bind(milliseconds(BELIEVED_FOR))
+            sqlx::query(AssertSqlSafe(self.sql.register_idle_relay.clone()))
+                .bind(self.relay)
+                .bind(milliseconds(BELIEVED_FOR))
         } else {
-            sqlx::query(AssertSqlSafe(self.sql.awake.clone())).bind(self.relay)
+            sqlx::query(AssertSqlSafe(self.sql.unregister_idle_relay.clone())).bind(self.relay)
         };
         // A listener's URL may lead to a pooler by mistake, so the query is not prepared by name.
         let saying = query.persistent(false).execute(listener);

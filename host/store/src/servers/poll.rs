@@ -3,7 +3,7 @@
 //! The poll never reports an error itself. It hands the outbox back to its delivery loop, whose own statements then get
 //! the error, and takes it again when that loop next waits for work.
 //!
-//! `poll.sql` must find whatever `due_topics.sql` finds. SQLite's poll compares file times and needs no connection.
+//! `batched_poll.sql` must find whatever `due_topics.sql` finds. SQLite's poll compares file times and needs no connection.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -23,7 +23,7 @@ use crate::text::Text;
 use crate::turns::ArrangeMode;
 use crate::{Finished, MessageFilter, Period, RecipientSearch, Requeue, Scanned, Search, StoreError, Tally};
 
-/// The limit at which backlog.sql stops counting.
+/// The limit at which count_backlog.sql stops counting.
 const BACKLOG: i64 = 10_000;
 
 type Bound = sqlx::query::Query<'static, sqlx::Sqlite, SqliteArguments>;
@@ -76,9 +76,9 @@ impl Database for Sqlite {
             // Delivered messages have no reason.
             None if reason.is_none() => false,
             // The newest messages of a large backlog are found soon among all.
-            _ => self.rows::<(i64,)>(query!(self.sql.backlog)).await?.iter().all(|(count,)| *count < BACKLOG),
+            _ => self.rows::<(i64,)>(query!(self.sql.count_backlog)).await?.iter().all(|(count,)| *count < BACKLOG),
         };
-        let list = if is_few { &self.sql.list_undelivered } else { &self.sql.list };
+        let list = if is_few { &self.sql.list_undelivered } else { &self.sql.list_messages };
         self.rows(query!(list, state.map(State::as_str), topic.as_deref(), reason.as_deref(), after, limit)).await
     }
 
@@ -113,7 +113,8 @@ impl Database for Sqlite {
     }
 
     async fn release_held(&self, topic: &str, limit: u32) -> Result<u64, StoreError> {
-        let (release, forget) = (query!(self.sql.unorder, topic, limit), query!(self.sql.unorder_keys, topic, limit));
+        let (release, forget) =
+            (query!(self.sql.unhold_topic, topic, limit), query!(self.sql.delete_unused_keys, topic, limit));
         // The keys are forgotten only when all held messages were found.
         let (released, forgotten) = self.execute_both(release, move |found| found < limit.into(), forget).await?;
         Ok(released + forgotten)
@@ -158,14 +159,14 @@ impl Database for Sqlite {
         }
     }
 
-    async fn write_tallies(&self, tallies: &[Tally]) -> Result<(), StoreError> {
+    async fn write_rollups(&self, tallies: &[Tally]) -> Result<(), StoreError> {
         let periods = json!(Period::ALL.map(|period| [period.slot_ms(), period.slots()]));
-        self.execute(query!(self.sql.add_tallies, periods.to_string(), json!(tallies).to_string())).await.map(drop)
+        self.execute(query!(self.sql.add_rollups, periods.to_string(), json!(tallies).to_string())).await.map(drop)
     }
 
     async fn requeue_messages(&self, messages: &[Requeue]) -> Result<u64, StoreError> {
         let ids: Vec<MessageId> = messages.iter().map(|one| one.id).collect();
-        checkpoints_deleted(self.execute(query!(self.sql.requeue_checkpoints, &ids[..])).await)?;
+        checkpoints_deleted(self.execute(query!(self.sql.clear_delivered_checkpoints, &ids[..])).await)?;
         self.execute(query!(self.sql.requeue, requeue_json(messages))).await
     }
 }

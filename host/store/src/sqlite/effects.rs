@@ -25,8 +25,8 @@ pub(super) fn statements(sql: &Statements, effects: &Effects) -> Vec<(Arc<str>, 
     let all: [(_, Vec<Value>); 4] = [
         (&sql.free_dedup_keys, copies.clone().collect()),
         (&sql.publish_copies, copies.collect()),
-        (&sql.publish_drafts, drafts.collect()),
-        (&sql.forget_checkpoints, checkpoints.collect()),
+        (&sql.publish_follow_ups, drafts.collect()),
+        (&sql.clear_checkpoints, checkpoints.collect()),
     ];
     let needed = all.into_iter().filter(|(_, rows)| !rows.is_empty());
     needed.map(|(sql, rows)| (sql.clone(), Value::Array(rows).to_string())).collect()

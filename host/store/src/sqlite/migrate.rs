@@ -63,7 +63,8 @@ async fn apply(connection: &mut SqliteConnection, options: &StoreOptions) -> Res
     let comparison = compare(&mut transaction, table).await?;
     let plan = comparison.plan()?;
     if plan.from == plan.to {
-        let outdated = sqlx::query_scalar(AssertSqlSafe(sql.outdated.clone())).bind(table.derived("on_endpoint_call"));
+        let outdated =
+            sqlx::query_scalar(AssertSqlSafe(sql.routines_outdated.clone())).bind(table.derived("on_endpoint_call"));
         if !outdated.bind(REVISION).fetch_one(&mut *transaction).await? {
             comparison.log();
             return Ok(plan);
@@ -80,21 +81,21 @@ async fn apply(connection: &mut SqliteConnection, options: &StoreOptions) -> Res
     )
     .await?;
     if plan.from == 0 {
-        let columns = sqlx::query(AssertSqlSafe(sql.columns.clone())).bind(table.table());
+        let columns = sqlx::query(AssertSqlSafe(sql.table_columns.clone())).bind(table.table());
         if !options.adopts && columns.fetch_optional(&mut *transaction).await?.is_some() {
             return Err(crate::schema::not_adopted(table));
         }
         refuse_foreign(&mut transaction, table, MESSAGES).await?;
     }
-    execute(&mut transaction, sql.versions.clone()).await?;
+    execute(&mut transaction, sql.create_versions_table.clone()).await?;
     for migration in MIGRATIONS.iter().filter(|migration| migration.version > plan.from) {
         execute(&mut transaction, names.write_into(migration.text)).await?;
     }
     record_versions(&mut transaction, &names, plan.from + 1..=plan.to, !comparison.is_recorded).await?;
     execute(&mut transaction, names.write_into(REPEATABLE)).await?;
     if !comparison.is_recorded {
-        execute(&mut transaction, sql.endpoint_index.clone()).await?;
-        execute(&mut transaction, sql.key_index.clone()).await?;
+        execute(&mut transaction, sql.create_endpoint_index.clone()).await?;
+        execute(&mut transaction, sql.create_key_index.clone()).await?;
         comparison.log_creation();
     }
     transaction.commit().await?;
@@ -114,13 +115,13 @@ pub(super) async fn record_versions(
     versions: RangeInclusive<i64>,
     is_new: bool,
 ) -> Result<(), StoreError> {
-    execute(connection, records(&Statements::new(names).record, MIGRATIONS, versions, is_new)).await
+    execute(connection, records(&Statements::new(names).record_migration, MIGRATIONS, versions, is_new)).await
 }
 
 pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), StoreError> {
     let sql = Statements::new(&Names::sqlite(&options.table).map_err(StoreError::Broken)?);
     let mut connection = parse(options)?.connect().await?;
-    sqlx::raw_sql(AssertSqlSafe(sql.endpoint_index.clone())).execute(&mut connection).await?;
+    sqlx::raw_sql(AssertSqlSafe(sql.create_endpoint_index.clone())).execute(&mut connection).await?;
     sqlx::raw_sql(AssertSqlSafe(sql.enable_features.clone())).execute(&mut connection).await?;
     let _ = connection.close().await;
     Ok(())
@@ -129,7 +130,7 @@ pub(crate) async fn enable_features(options: &StoreOptions) -> Result<(), StoreE
 pub(crate) async fn index_keys(options: &StoreOptions) -> Result<(), StoreError> {
     let sql = Statements::new(&Names::sqlite(&options.table).map_err(StoreError::Broken)?);
     let mut connection = parse(options)?.connect().await?;
-    execute(&mut connection, sql.key_index.clone()).await?;
+    execute(&mut connection, sql.create_key_index.clone()).await?;
     let _ = connection.close().await;
     Ok(())
 }
@@ -159,7 +160,7 @@ async fn refuse_foreign(
     table: &TableName,
     tables: Needed,
 ) -> Result<(), StoreError> {
-    let columns = Statements::new(&Names::sqlite(table).map_err(StoreError::Broken)?).columns.clone();
+    let columns = Statements::new(&Names::sqlite(table).map_err(StoreError::Broken)?).table_columns.clone();
     for (part, needed) in tables {
         let name = if part.is_empty() { table.table().to_owned() } else { table.derived(part) };
         let there: Vec<String> =
@@ -188,14 +189,14 @@ async fn check_library(connection: &mut SqliteConnection) -> Result<(), StoreErr
 }
 
 /// Reads the bookkeeping table, if it exists.
-pub(super) async fn applied(
+pub(super) async fn read_schema_version(
     connection: &mut SqliteConnection,
     table: &TableName,
     names: &Names,
 ) -> Result<Option<VersionRow>, StoreError> {
     check_library(connection).await?;
     refuse_foreign(connection, table, OWN).await?;
-    let sql = Statements::new(names).applied.clone();
+    let sql = Statements::new(names).schema_version.clone();
     let found: (bool,) = sqlx::query_as(
         "select exists (select 1 from main.sqlite_schema where type = 'table' and name = ?1 collate nocase)",
     )
@@ -211,8 +212,9 @@ pub(super) async fn applied(
 pub(crate) fn print(table: &TableName) -> Result<String, StoreError> {
     let names = Names::sqlite(table).map_err(StoreError::Broken)?;
     let sql = Statements::new(&names);
-    let migrations = crate::schema::print(&names, &sql.versions, &sql.record, MIGRATIONS);
-    let indexes = [include_str!("sql/schema/endpoint_index.sql"), include_str!("sql/schema/key_index.sql")];
+    let migrations = crate::schema::print(&names, &sql.create_versions_table, &sql.record_migration, MIGRATIONS);
+    let indexes =
+        [include_str!("sql/schema/create_endpoint_index.sql"), include_str!("sql/schema/create_key_index.sql")];
     let index = indexes.map(|index| names.write_into(index.trim_end())).join(";\n\n");
     Ok(format!("{migrations}\n{}\n{index};\n", names.write_into(REPEATABLE)))
 }

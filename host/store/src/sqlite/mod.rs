@@ -19,22 +19,24 @@ pub(crate) use repair::repair;
 pub(crate) use shared::{Files, Shared};
 
 crate::statement::statements! {
-    "sql/delivery": claim claim_by_key claim_successors window_start renew release held settle
-        settle_delete settle_unordered invalid_topic sleepers wake_sleepers;
+    "sql/delivery": claim claim_by_key claim_successors window_start renew release still_leased
+        settle settle_delete settle_delete_slotless dead_letter_invalid_topic delayed_messages
+        make_delayed_due;
     "sql/polling": due_topics;
-    "sql/keys": add_keys forget_keys read_turns write_turns held_first_attempts hold let_go unorder
-        unorder_keys;
-    "sql/follow_ups": publish_drafts publish_copies free_dedup_keys;
-    "sql/checkpoints": forget_checkpoints requeue_checkpoints;
-    "sql/messages": list_undelivered backlog discard;
+    "sql/keys": add_keys delete_keys read_key_slots write_key_slots held_first_attempts
+        hold_messages unhold_messages unhold_topic delete_unused_keys;
+    "sql/follow_ups": publish_follow_ups publish_copies free_dedup_keys;
+    "sql/checkpoints": clear_checkpoints clear_delivered_checkpoints;
+    "sql/messages": list_undelivered count_backlog discard;
     "sql/search": scan;
     "sql/replay": requeue;
-    "sql/stats": add_tallies;
+    "sql/stats": add_rollups;
     "sql/retention": purge_delivered purge_dead;
     "sql/erasure": truncate_wal;
-    "sql/schema": versions record outdated catalog columns endpoint_index key_index;
+    "sql/schema": create_versions_table record_migration routines_outdated catalog table_columns
+        create_endpoint_index create_key_index;
     "sql/diagnostics": doctor_server;
-    "../database/sql/checkpoints": save saved;
-    "../database/sql/cancellations": long_lease;
+    "../database/sql/checkpoints": save_checkpoint load_checkpoint;
+    "../database/sql/cancellations": record_long_lease;
     "../database/sql/schema": enable_features;
 }

@@ -18,7 +18,7 @@ use crate::change::{Change, only_deletes};
 use crate::claiming::{ClaimState, Claims, Taken, by_kind, claim};
 use crate::database::{Database, query};
 use crate::delivery::{Claimed, DeliveryStore, Notes, Scan, Settled, Successors, Waiting, WaitingPage};
-use crate::effects::{Effects, lease_status, saved};
+use crate::effects::{Effects, lease_status, loaded_checkpoint};
 use crate::invalid_topics::{self, without_invalid};
 use crate::key_updates::KeyUpdate;
 use crate::lookahead::Edge;
@@ -46,16 +46,16 @@ impl DeliveryStore for Sqlite {
     }
 
     async fn save(&self, held: Held, checkpoint: &Checkpoint) -> Result<LeaseStatus, StoreError> {
-        let query = sqlx::query(AssertSqlSafe(self.sql.save.clone()));
+        let query = sqlx::query(AssertSqlSafe(self.sql.save_checkpoint.clone()));
         let query = query.bind(held.id.to_string()).bind(lease_text(held.lease_id)).bind(checkpoint.to_column());
         let _its_turn = self.saving.lock().await;
         Ok(lease_status(self.write(move |connection| Box::pin(query.execute(connection))).await?.rows_affected()))
     }
 
     async fn saved(&self, held: Held) -> Result<(LeaseStatus, Option<Checkpoint>), StoreError> {
-        let query = sqlx::query_scalar(AssertSqlSafe(self.sql.saved.clone()));
+        let query = sqlx::query_scalar(AssertSqlSafe(self.sql.load_checkpoint.clone()));
         let query = query.bind(held.id.to_string()).bind(lease_text(held.lease_id));
-        self.read(move |connection| Box::pin(query.fetch_optional(connection))).await.map(saved)
+        self.read(move |connection| Box::pin(query.fetch_optional(connection))).await.map(loaded_checkpoint)
     }
 
     async fn cancelled(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
@@ -93,15 +93,16 @@ impl DeliveryStore for Sqlite {
         let rows: Vec<(Vec<u8>, i64)> =
             self.read(move |connection| Box::pin(sqlx::query_as(sql).fetch_all(connection))).await?;
         let dead_letter = |topic: Vec<u8>| {
-            let query =
-                sqlx::query(AssertSqlSafe(self.sql.invalid_topic.clone())).bind(topic).bind(invalid_topics::ERROR);
+            let query = sqlx::query(AssertSqlSafe(self.sql.dead_letter_invalid_topic.clone()))
+                .bind(topic)
+                .bind(invalid_topics::ERROR);
             self.write(move |connection| Box::pin(async move { Ok(query.execute(connection).await?.rows_affected()) }))
         };
         Ok(without_invalid(rows, &self.refusals, dead_letter).await)
     }
 
     async fn claim(&self, lanes: &[Lane], terms: ClaimTerms) -> Result<Claimed, StoreError> {
-        self.long_lease.announce(terms.lease, async { self.execute(query!(self.sql.long_lease)).await }).await?;
+        self.long_lease.announce(terms.lease, async { self.execute(query!(self.sql.record_long_lease)).await }).await?;
         claim(self, lanes, terms).await
     }
 
@@ -156,7 +157,7 @@ impl DeliveryStore for Sqlite {
     }
 
     async fn waiting(&self, kind: Waiting, page: SleeperPage<'_>) -> Result<WaitingPage, StoreError> {
-        let query = sqlx::query_as(AssertSqlSafe(self.sql.sleepers.clone())).bind(page.topic.to_owned());
+        let query = sqlx::query_as(AssertSqlSafe(self.sql.delayed_messages.clone())).bind(page.topic.to_owned());
         let query = query.bind(page.start().due_us).bind(page.start().id.to_string());
         let query = query.bind(milliseconds(page.within)).bind(i64::from(page.limit)).bind(kind.reason());
         kind.page(self.read(move |connection| Box::pin(query.fetch_all(connection))).await?, page.limit)
@@ -164,7 +165,7 @@ impl DeliveryStore for Sqlite {
 
     async fn wake(&self, _: &str, messages: &[Position]) -> Result<u64, StoreError> {
         let due_us: HashMap<String, i64> = messages.iter().map(|one| (one.id.to_string(), one.due_us)).collect();
-        let query = sqlx::query(AssertSqlSafe(self.sql.wake_sleepers.clone())).bind(json!(due_us).to_string());
+        let query = sqlx::query(AssertSqlSafe(self.sql.make_delayed_due.clone())).bind(json!(due_us).to_string());
         Ok(self.write(move |connection| Box::pin(query.execute(connection))).await?.rows_affected())
     }
 }
@@ -250,7 +251,7 @@ impl Sqlite {
         let leases: serde_json::Map<String, serde_json::Value> =
             settlements.iter().map(|one| (one.id.to_string(), lease_text(one.lease_id).into())).collect();
         let (leases, count) = (json!(leases).to_string(), settlements.len() as u64);
-        let sql = AssertSqlSafe(self.sql.settle_unordered.clone());
+        let sql = AssertSqlSafe(self.sql.settle_delete_slotless.clone());
         self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
@@ -285,7 +286,7 @@ impl Sqlite {
         self.write(move |connection| {
             Box::pin(async move {
                 let mut transaction = connection.begin_with("begin immediate").await?;
-                let held = sqlx::query_as(AssertSqlSafe(sql.held.clone())).bind(changes.clone());
+                let held = sqlx::query_as(AssertSqlSafe(sql.still_leased.clone())).bind(changes.clone());
                 let rows: Vec<HeldRow<String>> = held.fetch_all(&mut *transaction).await?;
                 for (statement, rows) in effects {
                     sqlx::query(AssertSqlSafe(statement)).bind(rows).execute(&mut *transaction).await?;

@@ -9,7 +9,7 @@ use sqlx::{AssertSqlSafe, ConnectOptions, Connection};
 
 use super::Statements;
 use super::connect::parse;
-use super::migrate::{MIGRATIONS, REPEATABLE, applied, execute, record_versions};
+use super::migrate::{MIGRATIONS, REPEATABLE, execute, read_schema_version, record_versions};
 use crate::objects::{self, Comparison, Kind, Object};
 use crate::schema::REPEATABLE_VERSION;
 use crate::statement::Names;
@@ -17,9 +17,11 @@ use crate::{StoreError, StoreOptions};
 
 static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let migrations = MIGRATIONS.iter().map(|migration| (migration.version, migration.text));
-    let latest = [REPEATABLE, include_str!("sql/schema/endpoint_index.sql")].map(|text| (REPEATABLE_VERSION, text));
-    let mut objects =
-        objects::read([(1, include_str!("sql/schema/versions.sql"))].into_iter().chain(migrations).chain(latest));
+    let latest =
+        [REPEATABLE, include_str!("sql/schema/create_endpoint_index.sql")].map(|text| (REPEATABLE_VERSION, text));
+    let mut objects = objects::read(
+        [(1, include_str!("sql/schema/create_versions_table.sql"))].into_iter().chain(migrations).chain(latest),
+    );
     // SQLite can neither drop nor add one.
     objects.retain(|object| object.kind != Kind::PrimaryKey);
     objects
@@ -27,7 +29,7 @@ static OBJECTS: LazyLock<Vec<Object>> = LazyLock::new(|| {
 
 pub(super) async fn compare(connection: &mut SqliteConnection, table: &TableName) -> Result<Comparison, StoreError> {
     let names = Names::sqlite(table).map_err(StoreError::Broken)?;
-    let recorded = applied(connection, table, &names).await?;
+    let recorded = read_schema_version(connection, table, &names).await?;
     let catalog = sqlx::query_as(AssertSqlSafe(Statements::new(&names).catalog.clone()));
     let found = catalog.bind(json!(Comparison::wanted(&OBJECTS, table)).to_string()).fetch_all(connection).await?;
     Ok(Comparison::new(&OBJECTS, (table, &names), recorded, &found, &|_| true))

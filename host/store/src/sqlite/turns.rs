@@ -29,7 +29,7 @@ pub(super) async fn arrange_keys(
     }
     // A settle arranges only the keys that it updates.
     let keys = if updates.is_empty() { keys_max(lanes) } else { 0 };
-    let read = sqlx::query_as(AssertSqlSafe(sql.read_turns.clone())).bind(&asked).bind(window).bind(keys);
+    let read = sqlx::query_as(AssertSqlSafe(sql.read_key_slots.clone())).bind(&asked).bind(window).bind(keys);
     let read = read
         .bind(mode == ArrangeMode::Idle)
         .bind(per_key_max(lanes))
@@ -49,10 +49,10 @@ pub(super) async fn arrange_keys(
     let given: Vec<&String> = changes.iter().flat_map(|change| &change.given).collect();
     let held: Vec<&String> = changes.iter().flat_map(|change| &change.held).collect();
     for (statement, what) in [
-        (&sql.let_go, json!(given)),
-        (&sql.hold, json!(held)),
-        (&sql.write_turns, json!(changes)),
-        (&sql.forget_keys, json!(changes)),
+        (&sql.unhold_messages, json!(given)),
+        (&sql.hold_messages, json!(held)),
+        (&sql.write_key_slots, json!(changes)),
+        (&sql.delete_keys, json!(changes)),
     ] {
         sqlx::query(AssertSqlSafe(statement.clone())).bind(what.to_string()).execute(&mut *connection).await?;
     }

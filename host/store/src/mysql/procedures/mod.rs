@@ -6,7 +6,7 @@ mod script;
 
 use outboxd_core::TableName;
 
-use self::script::{PROCEDURES, Procedure, Script, comment_of, record};
+use self::script::{PROCEDURES, Procedure, Script, comment_of, record_revision};
 pub(super) use self::script::{definitions, for_command_line, in_own_mode, records};
 use super::literal::{Sql, fill};
 use super::session::{Session, answer};
@@ -119,14 +119,14 @@ pub(super) async fn install(
         if let Some(problem) = after.problem() {
             let refusal = refusal.map(|error| format!(": {error}")).unwrap_or_default();
             reasons.push(format!("procedure {name} {problem}, and this account cannot install it{refusal}"));
-            statements += &format!("{replacement};\n{};\n\n", record(session.sql, table, procedure));
+            statements += &format!("{replacement};\n{};\n\n", record_revision(session.sql, table, procedure));
         } else if after != Condition::Hidden {
             installed.push(name);
         }
     }
     for procedure in PROCEDURES {
         if !is_recorded(session, procedure).await? {
-            attempt(session, record(session.sql, table, procedure)).await?;
+            attempt(session, record_revision(session.sql, table, procedure)).await?;
         }
     }
     let statements = in_own_mode(session.sql, table, &statements);
@@ -200,5 +200,5 @@ async fn revision(session: &mut Session<'_>, table: &TableName, name: &str) -> s
 }
 
 async fn is_recorded(session: &mut Session<'_>, procedure: &Procedure) -> sqlx::Result<bool> {
-    Ok(!session.rows::<()>(fill!(session.sql.recorded_revision, procedure.revision)).await?.is_empty())
+    Ok(!session.rows::<()>(fill!(session.sql.has_revision, procedure.revision)).await?.is_empty())
 }

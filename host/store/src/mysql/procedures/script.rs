@@ -127,13 +127,13 @@ pub(super) fn comment_of(sql: &Statements, table: &TableName, name: &str) -> Sql
 }
 
 /// Records a procedure's revision if it is installed.
-pub(super) fn record(sql: &Statements, table: &TableName, procedure: &Procedure) -> Sql {
+pub(super) fn record_revision(sql: &Statements, table: &TableName, procedure: &Procedure) -> Sql {
     fill!(sql.record_revision, comment_of(sql, table, &procedure.name(table)), procedure.revision)
 }
 
 /// The statements that record the revisions of all procedures.
 pub(in crate::mysql) fn records(sql: &Statements, table: &TableName) -> String {
-    PROCEDURES.iter().map(|procedure| format!("{};\n", record(sql, table, procedure))).collect()
+    PROCEDURES.iter().map(|procedure| format!("{};\n", record_revision(sql, table, procedure))).collect()
 }
 
 pub(in crate::mysql) fn definitions(table: &TableName) -> String {

@@ -97,7 +97,7 @@ pub async fn shards(options: &StoreOptions) -> Result<Shards, StoreError> {
 
 pub(super) async fn require_citus(connection: &mut PgConnection) -> Result<(), StoreError> {
     let version: Option<String> =
-        sqlx::raw_sql(include_str!("sql/server.sql")).fetch_one(connection).await?.try_get(0)?;
+        sqlx::raw_sql(include_str!("sql/citus_version.sql")).fetch_one(connection).await?.try_get(0)?;
     let missing = "the database has no Citus extension; correct the URL, or remove the citus key";
     version.map(drop).ok_or_else(|| StoreError::Broken(missing.into()))
 }

@@ -18,7 +18,7 @@ pub async fn examine_cluster(options: &StoreOptions, colocate_with: &TableName) 
     let (table, sql) = (&options.table, names_beside(&options.table, colocate_with));
     let answer: Option<(Option<bool>,)> = within(options.give_up_after(), async {
         let mut connection = connector(options)?.open().await?.connection;
-        let answer = session::ask(&mut connection, sql.write_into(include_str!("sql/colocation.sql"))).await;
+        let answer = session::ask(&mut connection, sql.write_into(include_str!("sql/is_colocated.sql"))).await;
         let _ = connection.close().await;
         answer
     })
@@ -53,7 +53,7 @@ pub(crate) async fn examine(
     if !has_citus.persistent(false).fetch_one(&mut *connection).await? {
         return Ok(None);
     }
-    let tables = sqlx::query_as(AssertSqlSafe(names.write_into(include_str!("sql/tables.sql"))));
+    let tables = sqlx::query_as(AssertSqlSafe(names.write_into(include_str!("sql/distributed_tables.sql"))));
     let (distributed, manages_outbox) = tables.persistent(false).fetch_one(connection).await?;
     Ok(Some(judge_plain(distributed, manages_outbox)))
 }

@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, Connection as _};
 use super::discovery::require_citus;
 use super::statements::names_beside;
 use crate::migrate::within_a_minute;
-use crate::postgres::migrate::{applied, exists, refuse_old};
+use crate::postgres::migrate::{exists, read_schema_version, refuse_old};
 use crate::postgres::{LOCK_TIMEOUT, connector};
 use crate::schema::{VERSION, plan};
 use crate::statement::Names;
@@ -57,7 +57,7 @@ async fn apply(
             "table {table} already exists, and outboxd did not create it for Citus; choose another name with the table key"
         )));
     }
-    let plan = plan(applied(&mut transaction, &names).await?, table)?;
+    let plan = plan(read_schema_version(&mut transaction, &names).await?, table)?;
     if plan.from < plan.to {
         let statements = format!("{}{}", settings(), migrations_after(plan.from, names));
         sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut *transaction).await?;

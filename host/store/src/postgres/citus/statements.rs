@@ -28,9 +28,9 @@ const SLOTS: [(&str, &str, &str); 15] = [
     // The audit log and the charts need some tenant of the shard. They keep the one that they have, so that their upserts
     // find the earlier rows.
     ("audit_tenant", "", "coalesce((select tenant from {interventions} where id = $1 limit 1), {any_tenant}), "),
-    ("tally_tenant", "", "(select coalesce((select tenant from {tallies} limit 1), {any_tenant})), "),
+    ("rollup_tenant", "", "(select coalesce((select tenant from {tallies} limit 1), {any_tenant})), "),
     // A move waits only for the WAL that is written, so it could miss a claim that committed asynchronously.
-    ("without_flush", include_str!("../sql/fragments/without_flush.sql"), "true"),
+    ("async_commit", include_str!("../sql/fragments/async_commit.sql"), "true"),
     // Only Citus can write all copies of a reference table.
     ("control_everywhere", "{control}", "{distributed_control}"),
 ];
@@ -111,25 +111,25 @@ pub(crate) fn of_shard(table: &TableName, shard: &Shard) -> Statements {
     let mut sql = Statements::new(&names_in(table, shard));
     let common = &mut sql.common;
     // These only serve cancel and replace.
-    for needless in [&mut sql.long_lease, &mut common.purge_replacements, &mut common.erase_replacements] {
+    for needless in [&mut sql.record_long_lease, &mut common.purge_replace_keys, &mut common.erase_replace_keys] {
         needless.replace("select where false");
     }
-    for statement in [&mut common.schedules, &mut common.register_schedule, &mut common.record_tick] {
+    for statement in [&mut common.list_schedules, &mut common.register_schedule, &mut common.record_tick] {
         statement.replace("select {unsupported}('schedules')");
     }
     for statement in [
-        &mut common.endpoint_of_tenants,
-        &mut common.endpoint_targets,
-        &mut common.endpoint_show,
-        &mut common.endpoint_list,
-        &mut common.endpoint_health,
-        &mut common.endpoint_publish,
-        &mut common.endpoint_add,
-        &mut common.endpoint_update,
-        &mut common.endpoint_rotate,
-        &mut common.endpoint_disable,
-        &mut common.endpoint_enable,
-        &mut common.endpoint_delete,
+        &mut common.endpoints_of_tenants,
+        &mut common.endpoints_with_secrets,
+        &mut common.show_endpoint,
+        &mut common.list_endpoints,
+        &mut common.record_endpoint_health,
+        &mut common.publish_endpoint_message,
+        &mut common.add_endpoint,
+        &mut common.update_endpoint,
+        &mut common.rotate_endpoint_secret,
+        &mut common.disable_endpoint,
+        &mut common.enable_endpoint,
+        &mut common.delete_endpoint,
         &mut common.endpoint_counts,
         &mut common.pause_key,
     ] {
@@ -155,7 +155,7 @@ mod tests {
 
         let tables = sql.claim_by_key.split("\"shop\".").skip(1).filter_map(|rest| rest.split('"').nth(1));
         assert_eq!(BTreeSet::from_iter(tables), BTreeSet::from(["outbox_1", "outbox_control_5", "outbox_keys_2"]));
-        assert!(sql.pause.contains(r#"insert into "shop"."outbox_control" as"#), "{}", *sql.pause);
+        assert!(sql.pause_topic.contains(r#"insert into "shop"."outbox_control" as"#), "{}", *sql.pause_topic);
     }
 
     #[test]
@@ -163,15 +163,15 @@ mod tests {
         let sql = statements();
 
         for statement in [
-            &sql.read_turns,
+            &sql.read_key_slots,
             &sql.settle,
             &sql.settle_delete,
-            &sql.free_discarded,
-            &sql.publish_drafts,
+            &sql.free_discarded_slots,
+            &sql.publish_follow_ups,
             &sql.publish_copies,
-            &sql.insert_copies,
-            &sql.keep,
-            &sql.add_tallies,
+            &sql.insert_replay_copies,
+            &sql.write_audit_entry,
+            &sql.add_rollups,
         ] {
             let (_, insert) = statement.split_once("insert into ").unwrap();
             assert!(insert.split_once('(').unwrap().1.starts_with("tenant,"), "{insert}");

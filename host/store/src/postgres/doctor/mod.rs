@@ -168,7 +168,7 @@ async fn look(
     .await;
     match table {
         Ok(Some(table)) => {
-            match within(session::ask(connection, sql.sequence.clone())).await {
+            match within(session::ask(connection, sql.sequence_position.clone())).await {
                 Ok(Some((given, highest))) => {
                     findings.push(sequence::judge(given, highest, &names.write_into("{seq}")))
                 }

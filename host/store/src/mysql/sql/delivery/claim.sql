@@ -1,5 +1,5 @@
--- Locks the due messages of a lane and returns them: ?1 claimed.sql, ?2 topic, ?3 slots, ?4 most lost leases, ?5 whether
--- to take only first attempts, ?6 start.sql. Any other index or order would lock all due messages.
+-- Locks the due messages of a lane and returns them: ?1 claimed_columns.sql, ?2 topic, ?3 slots, ?4 most lost leases, ?5 whether
+-- to take only first attempts, ?6 is_from_position.sql. Any other index or order would lock all due messages.
 select ?1, 0 as key_failures
 from {table} as m force index (due)
 where m.topic = ?2

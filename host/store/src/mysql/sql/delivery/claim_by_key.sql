@@ -1,5 +1,5 @@
--- Locks messages that are still due and have their turn, and returns them: ?1 claimed.sql, ?2 topic, ?3 ids, ?4 most lost
--- leases, ?5 has_turn.sql. It locks their keys too, so that no turn is taken back before the commit.
+-- Locks messages that are still due and have their turn, and returns them: ?1 claimed_columns.sql, ?2 topic, ?3 ids, ?4 most lost
+-- leases, ?5 has_slot.sql. It locks their keys too, so that no turn is taken back before the commit.
 select ?1, coalesce(k.failures, 0) as key_failures
 from {table} as m force index (primary)
 left join {keys} as k force index (primary) on k.topic = m.topic and k.`key` = m.`key`

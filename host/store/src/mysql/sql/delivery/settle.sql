@@ -1,6 +1,6 @@
 -- Writes one transition for messages that a lease still holds: ?1 ids, ?2 lease id, ?3 state, ?4 wait in milliseconds,
 -- ?5 reason, ?6 error, ?7 an entry of the history for each id, ?8 whether it is a release:
--- the attempt is not spent, and lapses stay; ?9 whether they are held back, which keeps one entry. It follows settle_moment.sql.
+-- the attempt is not spent, and lapses stay; ?9 whether they are held back, which keeps one entry. It follows set_settle_time.sql.
 update {table} force index (primary)
 set state = ?3,
     available_at = if(?3 = 'pending', cast(@outboxd_now as datetime(6)) + interval ?4 * 1000 microsecond, available_at),

@@ -1,4 +1,4 @@
--- The position of the due message of topic ?1 that follows ?3 others: ?2 start.sql, ?4 asc or desc.
+-- The position of the due message of topic ?1 that follows ?3 others: ?2 is_from_position.sql, ?4 asc or desc.
 select coalesce(timestampdiff(microsecond, '1970-01-01', m.available_at), 0), m.id
 from {table} as m force index (due)
 where m.topic = ?1

@@ -1,6 +1,6 @@
 -- Copies locked messages. A copy is skipped if an earlier one still has its dedup key. It follows free_dedup_keys.sql, and
 -- looks keys up in the same way.
---   ?1 the new copies, as a union of new_copy.sql
+--   ?1 the new copies, as a union of new_copy_row.sql
 --   ?2 copy_dedup_key.sql
 insert into {table} (topic, `key`, payload, headers, dedup_key, created_at, expires_at)
 select

@@ -1,6 +1,6 @@
 -- Examines the first messages of a scope. Returns id, place and "matches" for the matches, for the window's last row
--- and for the one behind it: ?1 window, ?2 one more, ?3 most rows, ?4 index, ?5 scope.sql, ?6 and ?7 least and greatest id,
--- ?8 matches.sql, ?9 asc or desc.
+-- and for the one behind it: ?1 window, ?2 one more, ?3 most rows, ?4 index, ?5 search_scope.sql, ?6 and ?7 least and greatest id,
+-- ?8 matches_search.sql, ?9 asc or desc.
 select p.id, cast(p.place as signed), (?8) is true
 from (
     select w.id, row_number() over (order by w.id ?9) as place

@@ -1,5 +1,5 @@
 -- The numbers of each topic: ?1 most delivered messages to count, ?2 the condition of a sample of places, ?3 the number of
--- messages that each one in the sample stands for, ?4 undelivered.sql, ?5 whether the sample stands for the delivered messages,
+-- messages that each one in the sample stands for, ?4 undelivered_rows.sql, ?5 whether the sample stands for the delivered messages,
 -- ?6 the other messages that it stands for.
 select
     t.*,

@@ -4,10 +4,10 @@
 -- update finds its rows by their place, which does not change while they are locked. now() is right, not
 -- clock_timestamp(): with a volatile bound the scan would read every future message of the topic.
 update only {table} as m
-{lease},
+{set_lease},
     -- All rows share one lease ID: random bits for each row would take a tenth of the claim.
     lease_id = (select gen_random_uuid())
-where {without_flush} and m.ctid = any (array(
+where {async_commit} and m.ctid = any (array(
     select due.place
     from (
         select
@@ -36,4 +36,4 @@ where {without_flush} and m.ctid = any (array(
     ) as due
 ))
 returning
-    {claimed}
+    {claimed_columns}

@@ -5,10 +5,10 @@
 -- The statement is claim.sql, except that a message with a key must have its turn. Due messages without a turn are read
 -- in vain until they are held.
 update only {table} as m
-{lease},
+{set_lease},
     -- All rows share one lease ID: random bits for each row would take a tenth of the claim.
     lease_id = (select gen_random_uuid())
-where {without_flush} and m.ctid = any (array(
+where {async_commit} and m.ctid = any (array(
     select due.place
     from (
         select
@@ -42,12 +42,12 @@ where {without_flush} and m.ctid = any (array(
                 where o.key is null
                     or case
                         -- Turns in an ordered topic are from before it was ordered.
-                        when lane.is_ordered then (select o.id = l.head and l.turns = '{}' {key_of})
+                        when lane.is_ordered then (select o.id = l.head and l.turns = '{}' {from_key_row})
                         -- A retry ends a turn. The lock reads the key as it is now, and keeps it unchanged until this
                         -- claim is written.
                         else (
                             select o.id = any (l.turns) and l.free_at <= now() and (l.failures < $7 or o.id = l.head)
-                            {key_of}
+                            {from_key_row}
                             for share skip locked
                         )
                     end
@@ -64,5 +64,5 @@ where {without_flush} and m.ctid = any (array(
     ) as due
 ))
 returning
-    {claimed},
-    coalesce((select (select l.failures {key_of}) from (select m.topic, m.key) as o), 0)::bigint as key_failures
+    {claimed_columns},
+    coalesce((select (select l.failures {from_key_row}) from (select m.topic, m.key) as o), 0)::bigint as key_failures

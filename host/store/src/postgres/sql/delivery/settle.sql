@@ -79,7 +79,7 @@ locked as materialized (
     from (select * from of_key order by of_key.topic, of_key.key) as o
     cross join lateral (
         select {l.tenant}l.ctid as place, l.topic, l.key, l.head, l.turns, l.free_at, l.cause, l.failures
-        {key_of}
+        {from_key_row}
         for no key update of l
     ) as k
     where k.head = any (o.ids) or k.turns && o.ids

@@ -1,4 +1,4 @@
--- Passes the slots of the ordered keys in `locked` to their next messages, as write_turns.sql would. That saves a second
+-- Passes the slots of the ordered keys in `locked` to their next messages, as write_key_slots.sql would. That saves a second
 -- write of each key. It defines `promoted`, the keys' new heads; `removed_keys`, those that have no message left; and
 -- `successors`, the new heads that it has claimed (successors.rs).
 --   $3 their lease in milliseconds
@@ -26,7 +26,7 @@ freed as materialized (
         and l.free_at <= now()
 ),
 -- The message may have ended meanwhile, so its state is checked again under the lock. If another session has it locked,
--- write_turns.sql gives the slot later.
+-- write_key_slots.sql gives the slot later.
 next as materialized (
     select
         o.id,
@@ -56,11 +56,11 @@ made_pending as (
 ),
 successors as (
     update {table} as m
-    {lease},
+    {set_lease},
         lease_id = $6::uuid
     where m.id = any (array(select next.id from next where next.is_claimed))
     returning
-        {claimed},
+        {claimed_columns},
         0::bigint as key_failures
 ),
 -- A key that was written since this statement began may have held messages that it cannot see. That version of the key's row

@@ -1,4 +1,4 @@
--- The rows of scan.sql, each with the facts of its latest failure: $23 most characters of an error. listed.sql would
+-- The rows of scan.sql, each with the facts of its latest failure: $23 most characters of an error. messages_with_last_attempt.sql would
 -- look each of thousands of ids up again.
 select
     e.id,

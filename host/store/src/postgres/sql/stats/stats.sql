@@ -1,8 +1,8 @@
--- The numbers of each topic: $1 as in unfinished.sql. Delivered messages are most of the table, by the million, and the latest
+-- The numbers of each topic: $1 as in unfinished_messages.sql. Delivered messages are most of the table, by the million, and the latest
 -- 20,000 are counted. If there are more of them or of a topic's unfinished ones, a fixed sample of 16 MiB of the table's pages
 -- stands for all. No index has the dead letters by topic, so $1 limits those of all topics together.
 -- The last error is the one that was written last, by the times in the history. Without histories it is the newest message's.
-with recursive {unfinished},
+with recursive {unfinished_messages},
 latest as materialized (
     select d.topic, count(*) as delivered
     from (select m.topic from only {table} as m where m.state = 'delivered' order by m.delivered_at desc limit 20000) as d

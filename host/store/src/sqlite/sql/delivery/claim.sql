@@ -3,7 +3,7 @@
 -- lane come as a JSON array, which is then taken apart.
 with clock (now) as materialized (select {now})
 update {table} as m
-{lease},
+{set_lease},
     lease_id = lower(hex(randomblob(16)))
 where m.rowid in (
     select due.value
@@ -29,4 +29,4 @@ where m.rowid in (
         )
 )
 returning
-    {claimed}
+    {claimed_columns}

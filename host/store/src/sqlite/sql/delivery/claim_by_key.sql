@@ -5,7 +5,7 @@
 -- in vain until they are held.
 with clock (now) as materialized (select {now})
 update {table} as m
-{lease},
+{set_lease},
     lease_id = lower(hex(randomblob(16)))
 where m.id in (
     select due.value
@@ -50,5 +50,5 @@ where m.id in (
         )
 )
 returning
-    {claimed},
+    {claimed_columns},
     coalesce((select k.failures from {keys} as k where k.topic = {table_unqualified}.topic and k.key = {table_unqualified}.key), 0) as key_failures

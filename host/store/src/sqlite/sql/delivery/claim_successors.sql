@@ -6,7 +6,7 @@
 --   ?5 the lease ID
 with clock (now) as materialized (select {now})
 update {table} as m
-{lease},
+{set_lease},
     lease_id = ?5
 where m.rowid in (
     select o.rowid
@@ -22,4 +22,4 @@ where m.rowid in (
         and {not_cancelled}
 )
 returning
-    {claimed}
+    {claimed_columns}

@@ -1,7 +1,7 @@
--- The statement is list.sql for undelivered messages: it finds them by their small indexes, however many were
+-- The statement is list_messages.sql for undelivered messages: it finds them by their small indexes, however many were
 -- delivered.
 select
-    {summary},
+    {summary_columns},
     m.last_error
 from {table} as m
 where m.rowid in (

@@ -1,10 +1,10 @@
--- The numbers of each topic: ?1 as in unfinished.sql. Delivered messages are most of the table, by the million, and the latest
+-- The numbers of each topic: ?1 as in unfinished_messages.sql. Delivered messages are most of the table, by the million, and the latest
 -- 20,000 are counted. If there are more of them or of a topic's unfinished ones, a fixed sample of as many rowids stands for all.
 -- The sample is not evenly spaced, since topics may come in turns. No index has the dead letters by topic, so ?1 limits those of
 -- all topics together.
 -- The last error is the one that was written last, by the times in the history. Without histories it is the newest message's.
 with recursive clock (now) as materialized (select {now}),
-{unfinished},
+{unfinished_messages},
 counted as materialized (
     select
         m.topic,

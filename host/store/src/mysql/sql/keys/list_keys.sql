@@ -1,5 +1,5 @@
 -- The keys of topics that are ordered or limited by key, each with the message at its head, longest wait first: ?1
--- topic, ?2 state (null: any), ?3 most keys. depth.sql counts their messages.
+-- topic, ?2 state (null: any), ?3 most keys. key_depth.sql counts their messages.
 select *
 from (
     select

@@ -1,7 +1,7 @@
 -- For each topic, the age in milliseconds of its oldest unfinished message that has failed, and of its oldest held one: $1
--- as in unfinished.sql.
+-- as in unfinished_messages.sql.
 -- Without histories, the failed message with the most attempts stands for all, and of several the one that was published first.
-with recursive {unfinished}
+with recursive {unfinished_messages}
 select
     coalesce(t.topic, ''),
     (extract(epoch from now()) * 1000)::bigint

@@ -36,7 +36,7 @@ due as materialized (
     ) as o
     left join lateral (
         select l.ctid::text as place, l.xmin::text as version, l.head, l.turns, case when l.free_at > now() then 1 else 0 end as free_at, l.failures
-        {key_of}
+        {from_key_row}
     ) as k on true
     where o.key is not null
         and ($4 or k.head is null or k.free_at > 0)
@@ -147,4 +147,4 @@ select
     joined.is_due,
     joined.is_first
 from joined
-where {without_flush}
+where {async_commit}

@@ -1,6 +1,6 @@
 -- Messages with their latest attempts, newest first: ?1 ids, ?2 most characters of an error, ?3 of a payload.
 select
-    {summary},
+    {summary_columns},
     cast(json_remove(
         json_extract(m.history, concat('$[', greatest(json_length(m.history), 1) - 1, ']')), '$.error', '$.response', '$.exchanges'
     ) as char) as latest,

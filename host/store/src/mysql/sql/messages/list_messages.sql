@@ -1,6 +1,6 @@
 -- A page of messages, newest first: ?1 index, ?2 phases, ?3 state, ?4 topic, ?5 reason, ?6 the last id of the page before,
 -- ?7 most messages. Null matches everything. Unfinished messages lie in the index "ended" by their ids.
-select {summary}
+select {summary_columns}
 from {table} as m force index (?1)
 where m.phase in (?2)
     and (?3 is null or ?3 in ('delivered', 'dead') or m.ended_at is null)

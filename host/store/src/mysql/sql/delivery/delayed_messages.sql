@@ -9,7 +9,7 @@
 select
     hex(m.id) as id,
     timestampdiff(microsecond, '1970-01-01', m.available_at) as due_us,
-    {last_entry} as last_entry,
+    {last_history_entry} as last_entry,
     timestampdiff(microsecond, '1970-01-01', utc_timestamp(6)) div 1000 as now_ms,
     (m.state = 'pending' and m.reason like ?6) is true as is_wanted,
     w.number = 2500 as is_at_bound

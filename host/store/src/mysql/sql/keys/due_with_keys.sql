@@ -1,5 +1,5 @@
 -- The first due messages of a topic whose keys take turns, each beside its key: ?1 topic, ?2 most messages, ?3 most lost
--- leases, ?4 has_turn.sql, ?5 whether to read only first attempts, ?6 start.sql. It locks nothing.
+-- leases, ?4 has_slot.sql, ?5 whether to read only first attempts, ?6 is_from_position.sql. It locks nothing.
 select
     m.id,
     m.`key`,

@@ -1,7 +1,7 @@
 -- One message with all its details: $1 id, $2 largest payload to load.
 -- A binary payload of up to 64 MiB is always loaded, since only decoding tells its size.
 select
-    {summary},
+    {summary_columns},
     m.last_error,
     m.dedup_key,
     case when octet_length(m.headers::text) <= {headers_bytes_max} then m.headers::text else '{}' end as headers,

@@ -1,6 +1,6 @@
 -- Messages with their latest attempts, newest first: $1 ids, $2 most characters of an error, $3 of a payload.
 select
-    {summary},
+    {summary_columns},
     left(m.last_error, $2::integer) as last_error,
     case when jsonb_typeof(h.entry) = 'object' then (h.entry - '{error,response,exchanges}'::text[])::text end as latest,
     case when $3 > 0 then left(m.payload::text, $3::integer) end as payload_start

@@ -1,7 +1,7 @@
 -- A page of messages without their payloads, newest first: $1 state, $2 topic, $3 reason, $4 the last id of the page
 -- before, $5 most messages. Null matches everything.
 select
-    {summary},
+    {summary_columns},
     m.last_error
 from {table} as m
 where ($1::text is null or m.state = $1)

@@ -1,4 +1,4 @@
--- The part of due_topics.sql for topic ?1, from start.sql ?2 and ?3 microseconds since the epoch until a second from now: each
+-- The part of due_topics.sql for topic ?1, from is_from_position.sql ?2 and ?3 microseconds since the epoch until a second from now: each
 -- claim leaves a dead entry at the end of its lease. The last row stands for anything that is due after that second.
 union all
 (

@@ -1,8 +1,8 @@
 -- For each topic, the age in milliseconds of its oldest unfinished message that has failed, and of its oldest held one: ?1
--- as in unfinished.sql.
+-- as in unfinished_messages.sql.
 -- Without histories, the failed message with the most attempts stands for all, and of several the one that was published first.
 with recursive clock (now) as materialized (select {now}),
-{unfinished}
+{unfinished_messages}
 select
     t.topic,
     (select now from clock) - coalesce(t.failing_since_ms, (select {failing_since} from {table} as m where m.id = substr(t.first_failed, 11))),

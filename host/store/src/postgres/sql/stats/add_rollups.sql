@@ -14,7 +14,7 @@ forgotten as (
     ))
 )
 insert into {tallies} as t ({tenant}slot_ms, slot, topic, cause, delivered, failed, waited_ms)
-select {tally_tenant}p.slot_ms, p.slot, n.topic, n.cause, n.delivered, n.failed, n.waited_ms
+select {rollup_tenant}p.slot_ms, p.slot, n.topic, n.cause, n.delivered, n.failed, n.waited_ms
 from periods as p
 cross join json_to_recordset($3::json) as n (topic text, cause text, delivered bigint, failed bigint, waited_ms bigint)
 order by p.slot_ms, n.topic, n.cause

@@ -1,4 +1,4 @@
--- Whether a message matches a search: ?1 states, ?2 matches_recipient.sql, ?3 reasons, ?4 has_header.sql, ?5 contains.sql, ?6 end of
+-- Whether a message matches a search: ?1 states, ?2 matches_recipient.sql, ?3 reasons, ?4 has_header.sql, ?5 contains_text.sql, ?6 end of
 -- the id, ?7 only failed ones, ?8 only those due later. Null matches everything.
 m.state in (?1)
 and (?2)

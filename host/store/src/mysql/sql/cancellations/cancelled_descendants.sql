@@ -6,18 +6,18 @@ straight_join (select _binary 'live' as phase union all select _binary 'held') a
 straight_join {table} as m force index (due) on m.topic = t.topic and m.phase = p.phase
 where instr(t.topic, '/') > 0
     and substring(t.topic, instr(t.topic, '/') + 1) in (?1, '@endpoints')
-    and {names_ancestor}
+    and {descends_from_ids}
 union all
 select m.topic, hex(m.id), true, m.headers
 from {table} as m force index (ended)
 where m.phase = _binary 'dead'
     and m.ended_at >= timestamp '1970-01-01 00:00:00' + interval ?4 * 1000 microsecond
     and instr(m.topic, '/') > 0
-    and {names_ancestor}
+    and {descends_from_ids}
 union all
 select m.topic, hex(m.id), false, m.headers
 from {table} as m force index (waiting)
 where m.`key` in (?3)
     and m.topic in (?1)
     and m.phase in ('live', 'held')
-    and {names_ancestor}
+    and {descends_from_ids}

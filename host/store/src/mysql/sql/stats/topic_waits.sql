@@ -1,5 +1,5 @@
 -- For each topic, the age in milliseconds of its oldest unfinished message that has failed, and of its oldest held one: ?1
--- undelivered.sql.
+-- undelivered_rows.sql.
 -- Without histories, the failed message with the most attempts stands for all, and of several the one that was published first.
 select
     t.topic,

@@ -17,7 +17,7 @@ m.state = 'processing' or m.reason <=> 'lapsed' as lapsed,
 coalesce(m.expires_at <= utc_timestamp(6), 0) as expired,
 {is_first_attempt} as is_first,
 case when m.reason is not null then
-{last_entry}
+{last_history_entry}
 end as last_entry,
 timestampdiff(microsecond, '1970-01-01', m.expires_at) div 1000 as expires_at_ms,
 timestampdiff(microsecond, '1970-01-01', utc_timestamp(6)) div 1000 as now_ms

@@ -9,7 +9,7 @@ begin
         return;
     end if;
     for excess in
-{exposed}
+{exposed_privileges}
     loop
         execute excess.fix;
         raise notice using message = 'outboxd withheld default privileges from ' || array_to_string(excess.roles, ', ');

@@ -1,6 +1,6 @@
 -- Messages with their latest attempts, newest first: ?1 ids, ?2 most characters of an error, ?3 of a payload.
 select
-    {summary},
+    {summary_columns},
     substr(m.last_error, 1, ?2) as last_error,
     json_remove(m.history -> '$[#-1]', '$.error', '$.response', '$.exchanges') as latest,
     case when ?3 > 0 then substr(m.payload, 1, ?3) end as payload_start

@@ -1,5 +1,5 @@
 -- Writes which messages have the keys' slots, and returns how many keys it changed.
---   $1 the keys as JSON, decided from the rows of read_turns.sql
+--   $1 the keys as JSON, decided from the rows of read_key_slots.sql
 --
 -- Keys that were written since then are left for the next call, and so are locked rows: a statement that never waits
 -- for a lock cannot be part of a deadlock. If a message that was to get its turn is locked, its key gets no head, and a
@@ -23,7 +23,7 @@ with decided as materialized (
     left join lateral (
         select k.*
         from {table} as o
-        cross join lateral (select l.ctid::text as place, l.xmin::text as version, l.head, l.turns {key_of}) as k
+        cross join lateral (select l.ctid::text as place, l.xmin::text as version, l.head, l.turns {from_key_row}) as k
         where d.head is not null
             and d.turns = '{}'
             and d.given = '{}'
@@ -109,4 +109,4 @@ removed_keys as (
 )
 select count(*)
 from outcome as l
-where {without_flush} and (l.has_moved or l.is_paused or l.given = '{}' and l.held = '{}')
+where {async_commit} and (l.has_moved or l.is_paused or l.given = '{}' and l.held = '{}')

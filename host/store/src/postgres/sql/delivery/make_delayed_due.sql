@@ -1,7 +1,7 @@
 -- Makes pending messages due now, unless they have moved or are locked: $1 ids, $2 their due times in microseconds.
 update only {table} as m
 set available_at = now()
-where {without_flush} and m.ctid = any (array(
+where {async_commit} and m.ctid = any (array(
     select unmoved.place
     from unnest($1::uuid[], $2::bigint[]) as asked (id, due_us)
     cross join lateral (

@@ -1,4 +1,4 @@
--- Returns the checkpoint of a message, and no row if its lease is lost: $1 id, $2 lease id.
+-- Returns the checkpoint of a message, and no row if its lease is lost: $1 ID, $2 lease ID.
 -- PostgreSQL has its own version.
 select checkpoint
 from {table}

@@ -1,4 +1,4 @@
--- The checkpoint of a message, for a person: $1 id.
+-- Returns the checkpoint of a message for an operator, who needs no lease: $1 ID.
 select m.checkpoint
 from {table} as m
 where m.id = {$1}

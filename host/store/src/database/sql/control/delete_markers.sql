@@ -1,4 +1,4 @@
--- Deletes the stamps of one kind: $1 the start of their keys, $2 the key to keep.
+-- Deletes the markers of one kind: $1 the prefix of their keys, $2 the key to keep.
 -- MySQL has its own version.
 delete from {control_everywhere}
 where topic = ''

@@ -1,4 +1,4 @@
--- The stamps of one kind: $1 the start of their keys.
+-- Lists the markers of one kind (see add_marker.sql): $1 the prefix of their keys.
 -- MySQL has its own version.
 select c.key
 from {control} as c

@@ -1,4 +1,4 @@
--- Stops the claiming of topic $1; changes nothing if it is stopped already.
+-- Pauses topic $1, so that it is not claimed. Changes nothing if it is already paused.
 -- MySQL has its own version.
 insert into {control_everywhere} as c (topic, key, paused_at)
 values ({$1}, '', {now})

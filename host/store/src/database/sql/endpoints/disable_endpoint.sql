@@ -1,5 +1,8 @@
--- Disables an endpoint: $1 ID, $2 the revision that it must have or null, $3 reason. A racing relay waits for the row, and
--- then finds it disabled.
+-- Disables an endpoint.
+--   $1 ID
+--   $2 the revision that it must have or null
+--   $3 reason
+-- A racing relay waits for the row, and then finds it disabled.
 update {endpoints}
 set state = 'disabled',
     disabled_at = {now},

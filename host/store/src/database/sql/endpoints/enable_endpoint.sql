@@ -1,4 +1,4 @@
--- Enables an endpoint and forgets its failures: $1 ID.
+-- Enables an endpoint and clears its failures: $1 ID.
 update {endpoints}
 set state = 'enabled',
     disabled_at = null,

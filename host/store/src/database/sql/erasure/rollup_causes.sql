@@ -1,3 +1,3 @@
--- The causes in the rollups, of any age.
+-- Lists the causes of failures that occur in the rollups, of any age.
 select distinct cause
 from {tallies}

@@ -1,4 +1,4 @@
--- Adds a shared limit, unless another relay has: $1 name, $2 state.
+-- Adds a shared limit, unless another relay has already added it: $1 name, $2 state.
 -- MySQL has its own version.
 insert into {limits} (name, revision, relay_shares)
 values ({$1}, 1, {$2})

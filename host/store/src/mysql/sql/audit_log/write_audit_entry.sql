@@ -1,4 +1,10 @@
--- Keeps a change by a person, or adds its count: ?1 id, ?2 who, ?3 via, ?4 action, ?5 what, ?6 count.
+-- Adds an entry to the audit log. If the entry exists, only its count is updated.
+--   ?1 ID
+--   ?2 who made the change
+--   ?3 through which interface
+--   ?4 action
+--   ?5 description
+--   ?6 number of changed messages
 insert into {interventions} (id, made_at, who, via, action, what, changed)
 values (?1, utc_timestamp(6), ?2, ?3, ?4, ?5, ?6)
 on duplicate key update changed = ?6

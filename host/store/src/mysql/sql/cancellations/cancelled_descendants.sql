@@ -1,5 +1,10 @@
--- The messages whose lineage names a cancelled one: ?1 its topics, ?2 its IDs, ?3 the keys of series, ?4 the earliest death
--- of a copy, in milliseconds since the epoch (null: no dead copies). "distinct" skips from topic to topic in the index.
+-- Finds the copies and follow-ups that descend from cancelled messages.
+--   ?1 topics of the cancelled messages
+--   ?2 their IDs
+--   ?3 the keys of cancelled series of follow-ups
+--   ?4 the earliest time at which a dead copy died, in milliseconds since the epoch (null: no dead
+--      copies)
+-- "distinct" skips from topic to topic in the index.
 select m.topic, hex(m.id), false, m.headers
 from (select distinct topic from {table} force index (due)) as t
 straight_join (select _binary 'live' as phase union all select _binary 'held') as p

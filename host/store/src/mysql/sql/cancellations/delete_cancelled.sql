@@ -1,4 +1,5 @@
--- Locks cancelled messages that are neither in flight nor delivered, and returns them: ?1 ids.
+-- Locks and returns the cancelled messages that are neither in flight nor delivered: ?1 IDs.
+-- delete_messages.sql then deletes them, in the same transaction.
 select id
 from {table} force index (primary)
 where id in (?1)

@@ -1,4 +1,5 @@
--- Lets cancelled messages expire that were delivered: ?1 ids.
+-- Marks cancelled messages that were already delivered as expired, so that a replay skips them.
+--   ?1 IDs
 update {table} force index (primary)
 set expires_at = utc_timestamp(6)
 where id in (?1)

@@ -1,7 +1,11 @@
--- Sets a session up, whatever the server's defaults are: ?1 longest statement in milliseconds, ?2 the same in whole
--- seconds, ?3 longest wait for a lock in seconds, ?4 longest silence in seconds. Only one of the two servers reads each of
--- the last lines. READ COMMITTED takes no gap locks, which would deadlock relays with each other and with producers.
--- A proxy such as ProxySQL or RDS Proxy stops sharing a server connection once it has a user variable.
+-- Sets up a session, whatever the server's defaults are.
+--   ?1 statement timeout in milliseconds
+--   ?2 the same in whole seconds
+--   ?3 lock timeout in seconds
+--   ?4 idle timeout in seconds
+-- Of the last two lines, MySQL reads one and MariaDB the other. READ COMMITTED takes no gap locks,
+-- which would deadlock relays with each other and with producers. A proxy such as ProxySQL or RDS
+-- Proxy stops sharing a server connection once it has a user variable.
 set @outboxd_session = 1;
 set session transaction isolation level read committed;
 set

@@ -1,5 +1,11 @@
--- Locks the due messages of a lane and returns them: ?1 claimed_columns.sql, ?2 topic, ?3 slots, ?4 most lost leases, ?5 whether
--- to take only first attempts, ?6 is_from_position.sql. Any other index or order would lock all due messages.
+-- Locks and returns the due messages of a topic, which lease.sql then leases.
+--   ?1 claimed_columns.sql
+--   ?2 topic
+--   ?3 slots
+--   ?4 maximum number of lease expiries
+--   ?5 whether to take only first attempts
+--   ?6 is_from_position.sql
+-- With any other index or order, it would lock all due messages.
 select ?1, 0 as key_failures
 from {table} as m force index (due)
 where m.topic = ?2

@@ -1,5 +1,10 @@
--- Locks messages that are still due and have their turn, and returns them: ?1 claimed_columns.sql, ?2 topic, ?3 ids, ?4 most lost
--- leases, ?5 has_slot.sql. It locks their keys too, so that no turn is taken back before the commit.
+-- Locks and returns the messages that are still due and have one of their key's slots.
+--   ?1 claimed_columns.sql
+--   ?2 topic
+--   ?3 IDs
+--   ?4 maximum number of lease expiries
+--   ?5 has_slot.sql
+-- It locks their keys too, so that no message loses its slot before the commit.
 select ?1, coalesce(k.failures, 0) as key_failures
 from {table} as m force index (primary)
 left join {keys} as k force index (primary) on k.topic = m.topic and k.`key` = m.`key`

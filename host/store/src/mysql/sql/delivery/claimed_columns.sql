@@ -1,4 +1,6 @@
--- The columns of a message as lease.sql will leave them: ?1 lease id, ?2 largest payload.
+-- The columns that a claim returns for message m, with the values that lease.sql will write.
+--   ?1 lease ID
+--   ?2 maximum payload size
 -- A binary payload is stored encoded, in at most twice its size.
 hex(m.id) as id,
 m.topic,

@@ -1,11 +1,11 @@
--- A page of a topic's pending messages that are not due yet. It reads at most 2,500 rows, because millions may have been
--- published with a delay, and returns the last of those too, as the start of the next page.
--- ?1 topic
--- ?2 the due time after which it starts, in microseconds
--- ?3 the ID after which it starts
--- ?4 the most milliseconds until they are due
--- ?5 the most messages
--- ?6 a pattern for their reason
+-- A page of a topic's pending messages that are not due yet.
+--   ?1 topic
+--   ?2 and ?3 the due time in microseconds and the ID to start after
+--   ?4 maximum milliseconds until they are due
+--   ?5 maximum number of messages
+--   ?6 a pattern for their reason
+-- It reads at most 2,500 rows, because millions may have been published with a delay. It always
+-- returns the last of those, as the start of the next page.
 select
     hex(m.id) as id,
     timestampdiff(microsecond, '1970-01-01', m.available_at) as due_us,

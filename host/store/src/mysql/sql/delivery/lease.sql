@@ -1,5 +1,8 @@
--- Leases locked messages: ?1 ids, ?2 lease id, ?3 lease in milliseconds. The state comes last, since each assignment
--- sees those before it.
+-- Leases messages that are already locked.
+--   ?1 IDs
+--   ?2 lease ID
+--   ?3 lease in milliseconds
+-- The state is assigned last, since each assignment sees those before it.
 update {table} force index (primary)
 set attempts = least(attempts, 2147483646) + 1,
     lapses = least(lapses, 2147483646) + (state = 'processing'),

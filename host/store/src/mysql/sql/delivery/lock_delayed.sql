@@ -1,4 +1,6 @@
--- Locks the pending messages that have not moved and are not locked: ?1 ids, ?2 their due times in microseconds.
+-- Locks and returns delayed messages, unless their due time has changed or they are locked.
+--   ?1 IDs
+--   ?2 their expected due times in microseconds
 select id
 from {table} force index (primary)
 where id in (?1)

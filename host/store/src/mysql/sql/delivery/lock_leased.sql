@@ -1,5 +1,6 @@
--- Locks the messages that a lease still holds and returns them: ?1 ids, ?2 lease id. The caller does the waiting, since
--- the server can only wait for whole seconds.
+-- Locks and returns the messages that are still under a lease: ?1 IDs, ?2 lease ID.
+-- It doesn't wait for locks. The caller retries instead, since the server can only wait for whole
+-- seconds.
 select id, lease_id, topic, `key`
 from {table} force index (primary)
 where id in (?1)

@@ -1,5 +1,8 @@
--- Sets aside a message that the database refuses to have claimed: ?1 id, ?2 the refusal, ?3 whether other messages of
--- its topic can be claimed. If none can, the message is not at fault, and waits for a minute.
+-- Dead-letters or delays a message whose claim the database rejects.
+--   ?1 ID
+--   ?2 the database's error
+--   ?3 whether other messages of its topic can be claimed
+-- If none can, the message is not at fault, and only waits for a minute.
 update {table}
 set state = if(?3, 'dead', state),
     dead_at = if(?3, utc_timestamp(6), null),

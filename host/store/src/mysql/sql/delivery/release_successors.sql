@@ -1,8 +1,10 @@
--- Undoes the claim of a settle whose response was lost. The reason makes the next claim check for a cancellation.
+-- Undoes the claim of a settle whose response was lost. The reason makes the next claim check for a
+-- cancellation.
 --   ?1 topics
 --   ?2 the lease ID
 --   ?3 the lease in milliseconds
--- The derived table finds them without locking the other messages that it reads. Its limit keeps it from being merged.
+-- The derived table finds them without locking the other messages that it reads. Its limit keeps it
+-- from being merged.
 update (
     select o.id
     from {table} as o force index (due)

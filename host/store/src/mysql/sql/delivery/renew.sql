@@ -1,4 +1,7 @@
--- Extends a lease: ?1 ids, ?2 lease id, ?3 lease in milliseconds.
+-- Extends a lease.
+--   ?1 IDs
+--   ?2 lease ID
+--   ?3 lease in milliseconds
 update {table} force index (primary)
 set available_at = utc_timestamp(6) + interval ?3 * 1000 microsecond
 where id in (?1)

@@ -1,6 +1,14 @@
--- Writes one transition for messages that a lease still holds: ?1 ids, ?2 lease id, ?3 state, ?4 wait in milliseconds,
--- ?5 reason, ?6 error, ?7 an entry of the history for each id, ?8 whether it is a release:
--- the attempt is not spent, and lapses stay; ?9 whether they are held back, which keeps one entry. It follows set_settle_time.sql.
+-- Writes the same result for messages that are still under a lease.
+--   ?1 IDs
+--   ?2 lease ID
+--   ?3 state
+--   ?4 milliseconds until they are due again
+--   ?5 reason
+--   ?6 error
+--   ?7 a history entry for each ID
+--   ?8 whether it is a release, whose attempt is not counted and whose lease expiries stay
+--   ?9 whether they are held back, which keeps only one history entry however often it happens
+-- This runs after set_settle_time.sql.
 update {table} force index (primary)
 set state = ?3,
     available_at = if(?3 = 'pending', cast(@outboxd_now as datetime(6)) + interval ?4 * 1000 microsecond, available_at),

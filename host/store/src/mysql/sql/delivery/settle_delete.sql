@@ -1,4 +1,4 @@
--- Deletes delivered messages that a lease still holds: ?1 ids, ?2 lease id.
+-- Deletes delivered messages that are still under a lease: ?1 IDs, ?2 lease ID.
 delete m
 from {table} as m force index (primary)
 where m.id in (?1)

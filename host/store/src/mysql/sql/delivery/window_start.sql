@@ -1,4 +1,9 @@
--- The position of the due message of topic ?1 that follows ?3 others: ?2 is_from_position.sql, ?4 asc or desc.
+-- Returns the position at which a claim's window starts, by skipping some of a topic's due messages
+-- (lookahead.rs).
+--   ?1 topic
+--   ?2 is_from_position.sql
+--   ?3 number of messages to skip
+--   ?4 asc or desc
 select coalesce(timestampdiff(microsecond, '1970-01-01', m.available_at), 0), m.id
 from {table} as m force index (due)
 where m.topic = ?1

@@ -1,4 +1,4 @@
--- The server's settings that the promises depend on, and the time.
+-- The server's settings that the delivery guarantees depend on, and its time.
 select
     concat(@@read_only) not in ('0', 'OFF') or @@innodb_read_only
         /*!80000 or @@transaction_read_only */ /*M!110100 or @@transaction_read_only */ as read_only,

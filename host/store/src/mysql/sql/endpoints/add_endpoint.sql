@@ -1,3 +1,10 @@
--- Adds an endpoint unless its slot is taken: ?1 ID, ?2 tenant, ?3 slot, ?4 URL, ?5 topics, ?6 headers, ?7 secret.
+-- Adds an endpoint, unless its tenant already has one with this slot number.
+--   ?1 ID
+--   ?2 tenant
+--   ?3 slot
+--   ?4 URL
+--   ?5 topics
+--   ?6 headers
+--   ?7 secret
 insert ignore into {endpoints} (id, tenant, slot, url, topics, headers, secret)
 values (?1, ?2, ?3, ?4, convert(?5 using utf8mb4), convert(?6 using utf8mb4), ?7)

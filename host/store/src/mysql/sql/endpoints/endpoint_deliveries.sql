@@ -1,5 +1,9 @@
--- A page of an endpoint's copies, newest first: ?1 endpoint ID, ?2 the message ID before the page, ?3 limit,
--- ?4 tenant. The IDs are sorted from the index alone, so only the page's rows are read.
+-- A page of the copies for an endpoint, newest first.
+--   ?1 endpoint ID
+--   ?2 the last message ID of the previous page
+--   ?3 maximum number of messages
+--   ?4 tenant
+-- The IDs are sorted from the index alone, so only the page's rows are read.
 select
     lower(insert(insert(insert(insert(hex(m.id), 21, 0, '-'), 17, 0, '-'), 13, 0, '-'), 9, 0, '-')) as id,
     json_unquote(json_extract(m.headers, '$."outboxd-original"')) as original_id,

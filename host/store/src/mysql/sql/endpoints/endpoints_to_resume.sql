@@ -1,4 +1,5 @@
--- The endpoints that wait in topic ?1 because of a failure, although they were changed and have not failed since.
+-- Lists the endpoints that still wait in topic ?1 because of a failure, although they were changed
+-- and have not failed since.
 select e.id, e.revision
 from {keys} as k
 straight_join {endpoints} as e on e.id = convert(k.`key` using utf8mb4) collate utf8mb4_bin

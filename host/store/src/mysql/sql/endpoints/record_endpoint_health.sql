@@ -1,4 +1,7 @@
--- Records the result of an attempt, unless the endpoint has changed since: ?1 ID, ?2 revision, ?3 error, or null for a success.
+-- Records the result of an attempt, unless the endpoint has changed since.
+--   ?1 ID
+--   ?2 revision
+--   ?3 error, or null for a success
 update {endpoints}
 set failing_since = case when ?3 is not null then coalesce(failing_since, utc_timestamp(6)) end,
     last_error = convert(?3 using utf8mb4)

@@ -1,4 +1,4 @@
--- Forgets keys that have no message with a slot or waiting for one: ?1 keys, of any topic.
+-- Deletes the keys that have no message with a slot or waiting for one: ?1 keys, of any topic.
 delete k
 from {keys} as k
 where k.`key` in (?1)

@@ -1,4 +1,4 @@
--- Deletes finished messages: ?1 ids.
+-- Deletes finished messages: ?1 IDs.
 delete m
 from {table} as m force index (primary)
 where m.id in (?1)

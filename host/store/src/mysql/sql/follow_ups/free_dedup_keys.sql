@@ -1,5 +1,6 @@
--- Takes the dedup key from earlier copies that have ended, expired or been cancelled, so that they suppress no new copy:
---   ?1 the new copies, as a union of new_copy_row.sql
+-- Clears the dedup key of earlier copies that have finished, expired or been cancelled, so that
+-- they don't suppress a new copy.
+--   ?1 the new copies as a union of new_copy_row.sql
 --   ?2 copy_dedup_key.sql
 -- The lookup never uses null, for which MySQL 8.0.19 reads and locks every row without a dedup key.
 update (?1) as n

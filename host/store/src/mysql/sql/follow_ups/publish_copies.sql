@@ -1,7 +1,8 @@
--- Copies locked messages. A copy is skipped if an earlier one still has its dedup key. It follows free_dedup_keys.sql, and
--- looks keys up in the same way.
---   ?1 the new copies, as a union of new_copy_row.sql
+-- Inserts the fan-out copies of messages that are already locked.
+--   ?1 the new copies as a union of new_copy_row.sql
 --   ?2 copy_dedup_key.sql
+-- A copy is skipped if an earlier one still has its dedup key. This runs after free_dedup_keys.sql,
+-- and looks dedup keys up in the same way.
 insert into {table} (topic, `key`, payload, headers, dedup_key, created_at, expires_at)
 select
     n.topic,

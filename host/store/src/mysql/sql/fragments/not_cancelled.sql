@@ -1,6 +1,7 @@
--- Whether message m may be claimed: no cancellation in the control table is about it or its ancestors (cancellations.rs).
--- Producers delete messages that are waiting, so a first attempt needs no lookup unless it is a copy or part of a series.
--- A list of keys would make the server read all cancellations of the topic, so each has its own lookup.
+-- Whether message m may be claimed: no cancellation in the control table is about it or its
+-- ancestors (cancellations.rs). Producers delete messages that are waiting, so a first attempt
+-- needs no lookup unless it is a copy or part of a series. A list of keys would make the server
+-- read all cancellations of the topic, so each has its own lookup.
 case
     when m.attempts = 0 and m.reason is null and instr(m.topic, '/') = 0 and (m.`key` is null or instr(m.headers, 'outboxd-series') = 0)
         then true

@@ -1,5 +1,11 @@
--- The first due messages of a topic whose keys take turns, each beside its key: ?1 topic, ?2 most messages, ?3 most lost
--- leases, ?4 has_slot.sql, ?5 whether to read only first attempts, ?6 is_from_position.sql. It locks nothing.
+-- Returns the first due messages of a topic that is ordered or limited by key, each with the state
+-- of its key. It locks nothing.
+--   ?1 topic
+--   ?2 maximum number of messages
+--   ?3 maximum number of lease expiries
+--   ?4 has_slot.sql
+--   ?5 whether to read only first attempts
+--   ?6 is_from_position.sql
 select
     m.id,
     m.`key`,

@@ -1,4 +1,4 @@
--- The first pending and the first held message of keys: ?1 topic, ?2 keys.
+-- The first pending and the first held message of each key: ?1 topic, ?2 keys.
 select
     k.`key`,
     (

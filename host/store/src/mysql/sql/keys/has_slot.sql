@@ -1,7 +1,9 @@
--- Whether message m may start, beside its key k: ?1 whether the topic is ordered, ?2 failures in a row of a key's target
--- after which a single call tries it.
+-- Whether message m may start, given the row k of its key.
+--   ?1 whether the topic is ordered
+--   ?2 consecutive failures that open a key's circuit breaker
+-- While a key's circuit breaker is open, only its head may start, as a probe.
 m.`key` is null or case
-    -- Turns in an ordered topic are from before it was ordered.
+    -- If an ordered key has `turns`, they are from before its topic was ordered.
     when ?1 then k.head = m.id and k.turns = '[]'
     else k.free_at <= utc_timestamp(6) and (k.failures < ?2 or k.head = m.id) and instr(k.turns, hex(m.id)) > 0
 end

@@ -1,4 +1,5 @@
--- Holds due messages that do not have their turn: ?1 ids. A message in processing is under a lease that was lost.
+-- Holds due messages that have none of their key's slots: ?1 IDs.
+-- If one is still `processing`, its lease has expired, which is counted.
 update {table} force index (primary)
 set lapses = least(lapses, 2147483646) + (state = 'processing'),
     lease_id = null,

@@ -1,4 +1,8 @@
--- The number of messages that wait behind a key's head: ?1 topic, ?2 key, ?3 head, ?4 most messages to count.
+-- Counts the messages that wait behind a key's head.
+--   ?1 topic
+--   ?2 key
+--   ?3 head
+--   ?4 maximum number of messages to count
 select count(*)
 from (
     select 1

@@ -1,4 +1,7 @@
--- The keys of topic ?1 that have had a free slot since ?3 microseconds after the epoch or later, at most ?2.
+-- Returns the keys that have a free slot.
+--   ?1 topic
+--   ?2 maximum number of keys
+--   ?3 the earliest time at which they became free, in microseconds since the epoch
 select `key`
 from {keys} force index (free)
 where topic = ?1

@@ -1,5 +1,9 @@
--- The keys of topics that are ordered or limited by key, each with the message at its head, longest wait first: ?1
--- topic, ?2 state (null: any), ?3 most keys. key_depth.sql counts their messages.
+-- Lists the keys of topics that are ordered or limited by key, each with the message at its head,
+-- longest wait first.
+--   ?1 topic (null: any)
+--   ?2 state (null: any)
+--   ?3 maximum number of keys
+-- key_depth.sql counts their messages.
 select *
 from (
     select
@@ -13,13 +17,13 @@ from (
             when m.state = 'processing' then 'processing'
             else 'blocked'
         end as state,
-        -- A deleted message has no row to tell its times.
+        -- If the head was deleted, its times are unknown.
         coalesce(timestampdiff(microsecond, '1970-01-01', case
             when k.head is null then least(k.free_at, utc_timestamp(6))
             when m.state = 'dead' then m.dead_at
             else m.created_at
         end) div 1000, 0) as since_ms,
-        -- The cause of a rest says more than the reason of the last failure.
+        -- The cause of a pause is more useful than the reason for the last failure.
         if(k.rests and not m.state <=> 'dead', k.cause, m.reason) as reason,
         m.last_error as error,
         timestampdiff(microsecond, utc_timestamp(6), case

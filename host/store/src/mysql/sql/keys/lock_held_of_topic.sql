@@ -1,4 +1,5 @@
--- Locks held messages of topic ?1 and returns them, at most ?2.
+-- Locks and returns at most ?2 held messages of topic ?1, which is no longer ordered or limited by
+-- key.
 select id
 from {table} force index (due)
 where topic = ?1

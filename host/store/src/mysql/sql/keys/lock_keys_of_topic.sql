@@ -1,4 +1,4 @@
--- Locks keys of topic ?1 and returns them, at most ?2.
+-- Locks and returns at most ?2 keys of topic ?1, which is no longer ordered or limited by key.
 select `key`
 from {keys} force index (primary)
 where topic = ?1

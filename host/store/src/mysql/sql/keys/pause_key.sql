@@ -1,4 +1,5 @@
--- Pauses key ?2 of topic ?1 for ?3 milliseconds, and takes its slot from a head that is due but not claimed.
+-- Pauses key ?2 of topic ?1 for ?3 milliseconds, and takes its slot from a head that is due but not
+-- claimed.
 insert into {keys} (topic, `key`, free_at)
 values (?1, ?2, utc_timestamp(6) + interval ?3 * 1000 microsecond)
 on duplicate key update free_at = greatest(free_at, values(free_at)), cause = null;

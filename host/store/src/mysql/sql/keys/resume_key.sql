@@ -1,4 +1,4 @@
--- Makes the message at the head of key ?2 of topic ?1 due if it waits, and ends the key's rest.
+-- Ends the pause of key ?2 of topic ?1, and makes a waiting message at its head due.
 update {keys} as k
 straight_join {table} as m force index (primary) on m.id = k.head
 set m.available_at = utc_timestamp(6)

@@ -1,4 +1,4 @@
--- Lets the next message of key ?2 of topic ?1 go on if the one at its head is dead or deleted.
+-- Unblocks key ?2 of topic ?1 if the message at its head is dead or deleted.
 update {keys} as k
 set k.head = null,
     k.free_at = greatest(k.free_at, utc_timestamp(6))

@@ -1,4 +1,4 @@
--- Makes held messages pending: ?1 ids. They are due from now, so keys take turns with each other.
+-- Makes held messages pending: ?1 IDs. They are due from now, so that keys are served in rotation.
 update {table} force index (primary)
 set state = 'pending', available_at = greatest(available_at, utc_timestamp(6))
 where id in (?1)

@@ -1,4 +1,4 @@
--- Writes locked keys: ?1 their rows.
+-- Writes the slots and pauses of keys that are already locked: ?1 their rows.
 insert into {keys} (topic, `key`, head, turns, free_at, failures, cause)
 values ?1
 on duplicate key update

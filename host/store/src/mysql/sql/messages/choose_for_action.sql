@@ -1,5 +1,9 @@
--- The selected messages that an action applies to: ?1 ids, ?2 the action's condition, ?3 order, ?4 most messages. It locks
--- nothing.
+-- Returns those of the selected messages that an operator's action applies to, without locking
+-- them.
+--   ?1 IDs
+--   ?2 the action's condition
+--   ?3 order
+--   ?4 maximum number of messages
 select id
 from {table} force index (primary)
 where id in (?1)

@@ -1,4 +1,4 @@
--- Deletes locked messages: ?1 ids.
+-- Deletes messages that are already locked: ?1 IDs.
 delete m
 from {table} as m force index (primary)
 where m.id in (?1)

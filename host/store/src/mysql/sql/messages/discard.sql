@@ -1,5 +1,5 @@
--- Makes locked messages dead: ?1 ids.
--- A message that is being processed loses its lease. A replay that has had no attempt is undone instead.
+-- Dead-letters messages that are already locked: ?1 IDs.
+-- A message in flight loses its lease. A replay that has had no attempt is undone instead.
 update {table} as m force index (primary)
 set state = 'delivered',
     reason = null,

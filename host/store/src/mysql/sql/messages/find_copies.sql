@@ -1,4 +1,7 @@
--- The copies in a range of IDs: ?1 IDs of their originals, ?2 and ?3 least and greatest ID, ?4 most messages to examine.
+-- Finds the fan-out copies of some messages within a range of IDs.
+--   ?1 IDs of the originals
+--   ?2 and ?3 the lowest and highest ID
+--   ?4 maximum number of messages to examine
 select hex(m.id)
 from (select s.id from {table} as s force index (primary) where s.id between ?2 and ?3 order by s.id limit ?4) as w
 straight_join {table} as m force index (primary) on m.id = w.id

@@ -1,5 +1,13 @@
--- A page of messages, newest first: ?1 index, ?2 phases, ?3 state, ?4 topic, ?5 reason, ?6 the last id of the page before,
--- ?7 most messages. Null matches everything. Unfinished messages lie in the index "ended" by their ids.
+-- A page of messages without their payloads, newest first.
+--   ?1 index
+--   ?2 phases
+--   ?3 state
+--   ?4 topic
+--   ?5 reason
+--   ?6 the last ID of the previous page
+--   ?7 maximum number of messages
+-- A filter that is null matches everything. The index "ended" has unfinished messages in the order
+-- of their IDs.
 select {summary_columns}
 from {table} as m force index (?1)
 where m.phase in (?2)

@@ -1,4 +1,7 @@
--- Locks messages and returns them: ?1 ids, ?2 the states that they may be in, ?3 "skip locked" or nothing.
+-- Locks messages and returns them.
+--   ?1 IDs
+--   ?2 the states that they may be in
+--   ?3 "skip locked" or nothing
 select id, topic, `key`
 from {table} force index (primary)
 where id in (?1)

@@ -1,4 +1,7 @@
--- Messages with their latest attempts, newest first: ?1 ids, ?2 most characters of an error, ?3 of a payload.
+-- Messages with their latest attempts, newest first.
+--   ?1 IDs
+--   ?2 maximum number of characters of an error
+--   ?3 maximum number of characters of a payload
 select
     {summary_columns},
     cast(json_remove(

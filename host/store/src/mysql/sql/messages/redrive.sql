@@ -1,6 +1,11 @@
--- Makes dead letters pending again: ?1 ids in their order, ?3 milliseconds from one to the next, ?4 until the first. A
--- past expiry is removed: otherwise the message would die again at once.
--- A message that was discarded before its first attempt keeps its delay. That needs the old `attempts`, so it is assigned last.
+-- Makes dead letters pending again.
+--   ?1 IDs in their order
+--   ?2 unused
+--   ?3 milliseconds from one to the next
+--   ?4 milliseconds until the first
+-- An expiry that has passed is removed, or the message would die again at once. A message that was
+-- discarded before its first attempt keeps its delay. That needs the old `attempts`, so it is
+-- assigned last.
 update {table} force index (primary)
 set state = 'pending',
     lapses = 0,

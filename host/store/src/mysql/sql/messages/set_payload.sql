@@ -1,4 +1,4 @@
--- Replaces a dead letter's payload: ?1 id, ?2 JSON.
+-- Replaces a dead letter's payload: ?1 ID, ?2 JSON.
 update {table}
 set payload = convert(?2 using utf8mb4)
 where id = ?1

@@ -1,5 +1,5 @@
--- One message with all its details: ?1 id, ?2 largest payload to load.
--- A binary payload of up to 64 MiB is always loaded, since only decoding tells its size.
+-- One message with all its details: ?1 ID, ?2 maximum size of a payload to load.
+-- A binary payload of up to 64 MiB is always loaded, since its size is known only after decoding.
 select
     {summary_columns},
     m.dedup_key,

@@ -1,4 +1,4 @@
--- The facts that decide whether an action applies to a message: ?1 ids.
+-- The facts that decide whether an action applies to a message: ?1 IDs.
 select
     hex(m.id) as id,
     m.state,

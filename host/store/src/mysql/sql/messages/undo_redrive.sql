@@ -1,5 +1,6 @@
--- Makes redriven messages dead again that have had no attempt since: ?1 ids. A message with a key is left if it has the
--- key's turn, or may be getting it just now: its death would block the key.
+-- Makes redriven messages dead letters again, unless they have had an attempt since: ?1 IDs.
+-- A message is skipped if it is the head of its key or may be about to become it, because a dead
+-- head would block the key.
 update {table} as m force index (primary)
 set state = 'dead',
     dead_at = utc_timestamp(6)

@@ -1,5 +1,6 @@
--- One outbox's part of the batched poll. It returns ?1 and the latest message's place if a message or a key is due within ?2
--- milliseconds, or a cancellation is recorded. It must return a row whenever due_topics.sql finds something.
+-- One outbox's part of the batched poll. It returns ?1 and the highest `seq` if a message or a key
+-- is due within ?2 milliseconds, or a cancellation is recorded. It must return a row whenever
+-- due_topics.sql finds something.
 select cast(?1 as signed), cast(coalesce((select max(seq) from {table} force index (published)), 0) as signed)
 from dual
 where exists (

@@ -1,5 +1,9 @@
--- The part of due_topics.sql for topic ?1, from is_from_position.sql ?2 and ?3 microseconds since the epoch until a second from now: each
--- claim leaves a dead entry at the end of its lease. The last row stands for anything that is due after that second.
+-- The part of due_topics.sql for a topic that is read from a known position.
+--   ?1 topic
+--   ?2 is_from_position.sql
+--   ?3 the time from which free keys are read, in microseconds since the epoch
+-- It reads only until a second from now, because each claim leaves a dead index entry at the end of
+-- its lease. The last row stands for anything that is due after that second.
 union all
 (
     select m.topic, m.available_at, m.id

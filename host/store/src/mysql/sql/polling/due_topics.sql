@@ -1,5 +1,7 @@
--- Each topic's first unfinished message and first free key, as polling.rs reads them: ?1 whether a topic is read from its start,
--- ?2 one due_topic_from_position.sql for each other topic. "distinct" jumps from topic to topic in the index.
+-- Each topic's first unfinished message and first free key, for polling.rs.
+--   ?1 the condition for the topics that are read from their start
+--   ?2 one due_topic_from_position.sql for each other topic
+-- "distinct" skips from topic to topic in the index.
 select
     oldest.topic,
     timestampdiff(microsecond, '1970-01-01', oldest.since) as due_us,

@@ -1,5 +1,10 @@
--- Copies a message for a replay, unless the copy exists: ?1 id of the copy, ?2 id of the original, ?3 topic, ?4 key (null: the
--- original's), ?5 further headers as a JSON object, ?6 milliseconds until it is due.
+-- Copies a message for a replay, unless the copy exists.
+--   ?1 ID of the copy
+--   ?2 ID of the original
+--   ?3 topic
+--   ?4 key (null: the original's)
+--   ?5 further headers as a JSON object
+--   ?6 milliseconds until it is due
 insert into {table} (id, topic, `key`, payload, headers, available_at, created_at, expires_at)
 select
     ?1, ?3, coalesce(?4, m.`key`), m.payload, json_merge_patch(m.headers, _utf8mb4 ?5),

@@ -1,5 +1,9 @@
--- Makes a finished message pending again: ?1 id, ?2 its expected state, ?3 whether it gives up its dedup key, ?4 milliseconds
--- until it is due. A past expiry is removed: otherwise the message would die at once.
+-- Makes a finished message pending again.
+--   ?1 ID
+--   ?2 its expected state
+--   ?3 whether it gives up its dedup key
+--   ?4 milliseconds until it is due
+-- A past expiry is removed: otherwise the message would die at once.
 update {table} force index (primary)
 set state = 'pending',
     attempts = 0,

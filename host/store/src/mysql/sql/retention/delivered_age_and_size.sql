@@ -1,4 +1,5 @@
--- The age of the oldest delivered message in milliseconds, and the average stored bytes of the latest ones' content.
+-- The age of the oldest delivered message in milliseconds, and the average stored size of the
+-- latest 200 in bytes.
 select
     (
         select timestampdiff(microsecond, ended_at, utc_timestamp(6)) div 1000

@@ -1,4 +1,5 @@
--- At most ?2 replace keys that were last due more than ?1 milliseconds ago and have no unfinished message. It locks nothing.
+-- Returns at most ?2 replace keys that were last due more than ?1 milliseconds ago and have no
+-- unfinished message. It locks nothing.
 select r.topic, r.replace_key
 from {replacements} as r
 left join {table} as m force index (primary) on m.id = r.message_id and m.state <> 'delivered'

@@ -1,4 +1,7 @@
--- Deletes a replace key unless it was used again: ?1 topic, ?2 replace key, ?3 milliseconds since it was last due.
+-- Deletes a replace key unless it was used again.
+--   ?1 topic
+--   ?2 replace key
+--   ?3 milliseconds since it was last due
 delete from {replacements}
 where topic = ?1
     and replace_key = ?2

@@ -1,5 +1,9 @@
--- The messages to purge: ?1 state, ?2 least age in milliseconds, ?3 most messages, ?4 number of the oldest to leave. Skips
--- dead letters that block their key.
+-- Returns the IDs of the messages to purge.
+--   ?1 state
+--   ?2 minimum age in milliseconds
+--   ?3 maximum number of messages
+--   ?4 number of the oldest to skip
+-- Skips dead letters that block their key.
 select o.id
 from {table} as o force index (ended)
 where o.phase = ?1

@@ -1,4 +1,6 @@
--- The tables and views ?2 of database ?1 (null: the connection's) that this account may see, and their parts.
+-- Lists the tables and views that this account may see, with their columns and indexes.
+--   ?1 their database (null: the connection's)
+--   ?2 their names
 select
     cast(if(table_type = 'VIEW', 'view', 'table') as binary) as kind,
     cast('' as binary) as of_table,

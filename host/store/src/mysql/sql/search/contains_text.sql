@@ -1,5 +1,7 @@
--- Whether a message contains a text: ?1 the text in lower case, ?2 and ?3 the calls and the arguments of the replacements
--- of needle.rs.
+-- Whether message m contains a search string.
+--   ?1 the string in lower case
+--   ?2 the opening `replace(` calls for the replacements of needle.rs
+--   ?3 the arguments that close those calls
 length(?1) >= 8 and right(lower(insert(insert(insert(insert(hex(m.id), 21, 0, '-'), 17, 0, '-'), 13, 0, '-'), 9, 0, '-')), length(?1)) = ?1
 or instr(
     ?2 cast(lower(concat_ws(

@@ -1,2 +1,5 @@
--- Adds to condition ?1 that the header at JSON path ?2 reads as ?3, as a number does too.
+-- Adds a header's value to the condition of a search.
+--   ?1 the condition so far
+--   ?2 the JSON path of the header
+--   ?3 its value as a string, which also matches a number
 ?1 and cast(json_unquote(json_extract(m.headers, convert(?2 using utf8mb4) collate utf8mb4_bin)) as binary) = ?3

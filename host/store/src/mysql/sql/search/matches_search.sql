@@ -1,5 +1,13 @@
--- Whether a message matches a search: ?1 states, ?2 matches_recipient.sql, ?3 reasons, ?4 has_header.sql, ?5 contains_text.sql, ?6 end of
--- the id, ?7 only failed ones, ?8 only those due later. Null matches everything.
+-- Whether message m matches a search.
+--   ?1 states
+--   ?2 matches_recipient.sql
+--   ?3 reasons
+--   ?4 has_header.sql
+--   ?5 contains_text.sql
+--   ?6 the end of the ID
+--   ?7 whether to match only failed messages
+--   ?8 whether to match only those that are due later
+-- A filter that is null matches everything.
 m.state in (?1)
 and (?2)
 and (coalesce(?3) is null or m.reason in (?3))

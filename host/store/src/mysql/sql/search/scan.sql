@@ -1,6 +1,14 @@
--- Examines the first messages of a scope. Returns id, place and "matches" for the matches, for the window's last row
--- and for the one behind it: ?1 window, ?2 one more, ?3 most rows, ?4 index, ?5 search_scope.sql, ?6 and ?7 least and greatest id,
--- ?8 matches_search.sql, ?9 asc or desc.
+-- Searches a window of messages: the first ?1 of those in scope. Returns the ID, the position and
+-- `matches` of each match. It also returns the window's last row and the row after it, which tell
+-- the caller where to continue.
+--   ?1 size of the window
+--   ?2 that size plus one
+--   ?3 maximum number of rows
+--   ?4 index
+--   ?5 search_scope.sql
+--   ?6 and ?7 the lowest and highest ID
+--   ?8 matches_search.sql
+--   ?9 asc or desc
 select p.id, cast(p.place as signed), (?8) is true
 from (
     select w.id, row_number() over (order by w.id ?9) as place

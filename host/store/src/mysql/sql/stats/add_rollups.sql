@@ -1,4 +1,6 @@
--- Forgets old slots, and adds to the current ones: ?1 the condition for old slots, ?2 rows.
+-- Deletes time slots that are too old, and adds counts to the current slot of each chart period.
+--   ?1 the condition for old slots
+--   ?2 the rows to add
 delete from {tallies} where ?1;
 
 insert into {tallies} (slot_ms, slot, topic, cause, delivered, failed, waited_ms)

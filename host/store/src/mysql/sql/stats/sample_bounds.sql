@@ -1,5 +1,6 @@
--- The number of delivered messages, at most ?1, the lowest place of those that were delivered first, and the lowest and the highest
--- place of all.
+-- The numbers that decide which messages stats.sql samples: the count of delivered messages (up to
+-- ?1), the lowest `seq` of those that were delivered first, and the lowest and highest `seq` of all
+-- messages.
 select
     (select count(*) from (select 1 from {table} force index (ended) where phase = 'delivered' limit ?1) as counted),
     (

@@ -1,6 +1,10 @@
--- The numbers of each topic: ?1 most delivered messages to count, ?2 the condition of a sample of places, ?3 the number of
--- messages that each one in the sample stands for, ?4 undelivered_rows.sql, ?5 whether the sample stands for the delivered messages,
--- ?6 the other messages that it stands for.
+-- Counts the messages of each topic by state, and estimates large counts from a sample.
+--   ?1 maximum number of delivered messages to count
+--   ?2 the condition on `seq` that selects the sample
+--   ?3 the number of messages that each one in the sample represents
+--   ?4 undelivered_rows.sql
+--   ?5 whether to estimate the delivered messages
+--   ?6 the condition for the other messages to estimate
 select
     t.*,
     ?3 > 1 and ?5 as delivered_is_estimate,
@@ -64,7 +68,8 @@ from (
             k.topic, 0, 0, 0, 0, 0, 0, null, null, 0,
             -- The head is dead, or was deleted.
             count(k.head is not null and (m.phase in ('live', 'held')) is not true or null),
-            -- A key whose calls are only spaced does not count as resting, nor does a blocked one.
+            -- A key that only waits for its rate limit does not count as paused, nor does a blocked
+            -- one.
             count(k.free_at > utc_timestamp(6) and k.cause <> 'rate' and not m.state <=> 'dead' or null),
             0
         from {keys} as k

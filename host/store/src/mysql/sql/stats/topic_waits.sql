@@ -1,6 +1,8 @@
--- For each topic, the age in milliseconds of its oldest unfinished message that has failed, and of its oldest held one: ?1
--- undelivered_rows.sql.
--- Without histories, the failed message with the most attempts stands for all, and of several the one that was published first.
+-- For each topic, the age in milliseconds of its oldest unfinished message that has failed, and of
+-- its oldest held one.
+--   ?1 undelivered_rows.sql
+-- If histories aren't read, the failed message with the most attempts counts as the oldest. Of
+-- several such messages, it is the one that was published first.
 select
     t.topic,
     timestampdiff(microsecond, '1970-01-01', utc_timestamp(6)) div 1000

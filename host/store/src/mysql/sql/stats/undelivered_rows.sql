@@ -1,5 +1,7 @@
--- What stats.sql and topic_waits.sql need of the messages that meet condition ?2 in index ?1. The times of the last failure are those in
--- the history.
+-- The columns of undelivered messages that stats.sql and topic_waits.sql need.
+--   ?1 index
+--   ?2 condition
+-- The time of the last failure is taken from the history.
 select
     m.id, m.topic, m.phase, m.state, m.attempts, m.reason, m.available_at,
     case when m.last_error is not null then

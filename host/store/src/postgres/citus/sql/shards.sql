@@ -1,5 +1,5 @@
--- One row for each copy of each shard of the outbox, with the shards that belong to it and its node. Those of a table that is
--- no longer co-located are null.
+-- One row for each placement of each shard of the outbox, with its node and the matching shards of
+-- the outbox's other tables. The shard of a table that is no longer co-located is null.
 with colocated as (
     select s.logicalrelid, s.shardid, s.shardminvalue
     from pg_dist_shard as s

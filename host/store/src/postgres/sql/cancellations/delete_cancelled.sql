@@ -1,4 +1,4 @@
--- Deletes cancelled messages that are neither in flight nor delivered: $1 ids.
+-- Deletes cancelled messages that are neither in flight nor delivered: $1 IDs.
 delete from {table} as m
 where m.id = any (array(
     select l.id

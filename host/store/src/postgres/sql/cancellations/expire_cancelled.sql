@@ -1,4 +1,5 @@
--- Lets cancelled messages expire that were delivered: $1 ids.
+-- Marks cancelled messages that were already delivered as expired, so that a replay skips them.
+--   $1 IDs
 update {table} as m
 set expires_at = now()
 where m.id = any ($1::uuid[])

@@ -1,5 +1,7 @@
--- Frees the keys whose head was cancelled, unless a new message of the key has its ID:
--- $1 topics, $2 ids. The keys are locked in the same order as by a settle.
+-- Frees the keys whose head was cancelled, unless a new message of the key has the same ID.
+--   $1 topics
+--   $2 IDs
+-- The keys are locked in the same order as by a settle.
 with locked as materialized (
     select k.topic, k.key, k.free_at
     from {keys} as k

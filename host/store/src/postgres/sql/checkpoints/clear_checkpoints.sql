@@ -1,4 +1,4 @@
--- Removes the checkpoints of messages whose lease is still held: $1 ids, $2 lease ids.
+-- Removes the checkpoints of messages whose lease is still held: $1 IDs, $2 lease IDs.
 update {table} as m
 set checkpoint = null
 from unnest($1::uuid[], $2::uuid[]) as held (id, lease_id)

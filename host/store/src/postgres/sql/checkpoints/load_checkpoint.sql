@@ -1,4 +1,4 @@
--- Returns the checkpoint of a message, and no row if its lease is lost: $1 id, $2 lease id.
+-- Returns the checkpoint of a message, and no row if its lease is lost: $1 ID, $2 lease ID.
 select checkpoint
 from {table}
 where id = $1

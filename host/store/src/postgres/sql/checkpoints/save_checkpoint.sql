@@ -1,4 +1,7 @@
--- Writes the checkpoint of a message whose lease is still held: $1 id, $2 lease id, $3 checkpoint.
+-- Writes the checkpoint of a message whose lease is still held.
+--   $1 ID
+--   $2 lease ID
+--   $3 checkpoint
 update {table}
 set checkpoint = $3
 where id = $1

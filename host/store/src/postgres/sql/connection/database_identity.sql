@@ -1,2 +1,3 @@
--- Identifies the database. A system identifier would not do: copies of a server share theirs, and are other outboxes.
+-- Identifies the database. The system identifier would not be enough, because copies of a server
+-- share it although they have separate outboxes.
 select extract(epoch from pg_postmaster_start_time()) || ' ' || current_database()

@@ -1,8 +1,15 @@
--- Leases due messages and returns them: $1 topics, $2 slots per topic, $3 lease in milliseconds, $4 largest payload, $5
--- most lost leases, $6 whether to take only first attempts, $7 and $8 the position to start at.
--- The array is an InitPlan, which runs once: otherwise a plan could take more rows than the lanes have slots for. The
--- update finds its rows by their place, which does not change while they are locked. now() is right, not
--- clock_timestamp(): with a volatile bound the scan would read every future message of the topic.
+-- Leases due messages and returns them.
+--   $1 topics
+--   $2 slots per topic
+--   $3 lease in milliseconds
+--   $4 maximum payload size
+--   $5 maximum number of lease expiries
+--   $6 whether to take only first attempts
+--   $7 and $8 the due time and ID to start at
+-- The array is an InitPlan, which runs once. Otherwise a plan could take more rows than there are
+-- slots. The update finds its rows by ctid, which can't change while they are locked.
+-- It uses now(), because with the volatile clock_timestamp() the scan would read every future
+-- message of the topic.
 update only {table} as m
 {set_lease},
     -- All rows share one lease ID: random bits for each row would take a tenth of the claim.

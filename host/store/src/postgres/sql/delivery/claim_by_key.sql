@@ -1,9 +1,16 @@
--- Leases due messages of topics that are ordered or limited by key and returns them: $1 topics, $2 slots per topic, $3
--- lease in milliseconds, $4 largest payload, $5 most lost leases, $6 due messages to look at per topic, $7 failures in
--- a row of a key's target after which a single call tries it, $8 which of the topics are ordered, $9 whether to take
--- only first attempts, $10 and $11 the position to start at.
--- The statement is claim.sql, except that a message with a key must have its turn. Due messages without a turn are read
--- in vain until they are held.
+-- Like claim.sql, for topics that are ordered or limited by key. A message with a key must have one
+-- of the key's slots. Due messages without a slot are read and skipped until they are held.
+--   $1 topics
+--   $2 slots per topic
+--   $3 lease in milliseconds
+--   $4 maximum payload size
+--   $5 maximum number of lease expiries
+--   $6 due messages to read per topic
+--   $7 consecutive failures that open a key's circuit breaker
+--   $8 which topics are ordered
+--   $9 whether to take only first attempts
+--   $10 and $11 the due time and ID to start at
+-- While a key's circuit breaker is open, only its head is claimed, as a probe.
 update only {table} as m
 {set_lease},
     -- All rows share one lease ID: random bits for each row would take a tenth of the claim.
@@ -41,10 +48,11 @@ where {async_commit} and m.ctid = any (array(
                 ) as o
                 where o.key is null
                     or case
-                        -- Turns in an ordered topic are from before it was ordered.
+                        -- If an ordered key has `turns`, they are from before its topic was
+                        -- ordered.
                         when lane.is_ordered then (select o.id = l.head and l.turns = '{}' {from_key_row})
-                        -- A retry ends a turn. The lock reads the key as it is now, and keeps it unchanged until this
-                        -- claim is written.
+                        -- A retry gives up its slot. The lock reads the current row of the key, and
+                        -- keeps it unchanged until this claim commits.
                         else (
                             select o.id = any (l.turns) and l.free_at <= now() and (l.failures < $7 or o.id = l.head)
                             {from_key_row}

@@ -1,4 +1,6 @@
--- Makes pending messages due now, unless they have moved or are locked: $1 ids, $2 their due times in microseconds.
+-- Makes delayed messages due now, unless their due time has changed or they are locked.
+--   $1 IDs
+--   $2 their expected due times in microseconds
 update only {table} as m
 set available_at = now()
 where {async_commit} and m.ctid = any (array(

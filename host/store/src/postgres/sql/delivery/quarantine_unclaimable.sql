@@ -1,7 +1,9 @@
--- Sets aside the due messages of a topic that the database refuses to have claimed, for example by a rule of the
--- application: each would stop every message that is claimed with it. They become dead if other messages of the topic
--- can be claimed. If none can, no message is at fault, and all wait for a minute. The setting outboxd.suspected names
--- the topic, since a do block takes no parameters.
+-- Removes from the queue those due messages of a topic whose claim the database rejects, for
+-- example because of an application's constraint. Each would block every message that is claimed
+-- with it.
+-- They become dead letters if other messages of the topic can be claimed. If none can, no message
+-- is at fault, and all wait for a minute. The topic is in the setting outboxd.suspected, since a do
+-- block takes no parameters.
 do $outboxd_body$
 declare
     suspect uuid;
@@ -25,7 +27,7 @@ begin
                 attempts = coalesce(m.attempts, 0) + 1,
                 lease_id = gen_random_uuid()
             where m.id = suspect;
-            -- The error undoes the trial claim.
+            -- The error undoes this test claim.
             raise sqlstate 'OBX00';
         exception
             when sqlstate 'OBX00' then

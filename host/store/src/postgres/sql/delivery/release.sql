@@ -1,6 +1,12 @@
--- Gives back messages whose lease is still held and returns them; the attempt is not spent, and lapses stay: $1 ids, $2
--- lease ids, $3 milliseconds until due again, $4 reasons, $5 errors, $6 entries of the history.
--- A message that is held back again keeps one entry for that.
+-- Releases messages whose lease is still held, and returns those leases. The attempt is not
+-- counted, and the number of lease expiries stays.
+--   $1 IDs
+--   $2 lease IDs
+--   $3 milliseconds until they are due again
+--   $4 reasons
+--   $5 errors
+--   $6 history entries
+-- A message that is held back repeatedly keeps only one entry for that.
 update {table} as m
 set state = 'pending',
     attempts = greatest(m.attempts - 1, 0),

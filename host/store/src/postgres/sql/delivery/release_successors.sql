@@ -1,4 +1,5 @@
--- Undoes the claim of a settle whose response was lost. The reason makes the next claim check for a cancellation.
+-- Undoes the claim of a settle whose response was lost. The reason makes the next claim check for a
+-- cancellation.
 --   $1 topics
 --   $2 the lease ID
 --   $3 the lease in milliseconds

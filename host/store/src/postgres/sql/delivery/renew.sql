@@ -1,4 +1,7 @@
--- Extends leases that are still held and returns them: $1 ids, $2 lease ids, $3 lease in milliseconds.
+-- Extends leases that are still held and returns them.
+--   $1 IDs
+--   $2 lease IDs
+--   $3 lease in milliseconds
 update {table} as m
 set available_at = now() + $3 * interval '1 millisecond'
 from unnest($1::uuid[], $2::uuid[]) as held (id, lease_id)

@@ -1,8 +1,9 @@
--- Writes the transitions of messages whose lease is still held. It returns those leases, and the successors that it claims.
+-- Writes the results of messages whose lease is still held. Returns those leases, and the
+-- successors that it claims.
 --   $1 IDs
 --   $2 lease IDs
 --   $3 to $6 as in pass_slot.sql
---   $7 entries of the history
+--   $7 history entries
 --   $8 states, or 'deleted'
 --   $9 milliseconds until they are due again
 --   $10 reasons
@@ -10,10 +11,11 @@
 --   $12 which of them free their key's slot
 --   $13 milliseconds for which their keys are paused
 --   $14 causes of the pauses
---   $15 the consecutive failures of their keys' targets, or null if unchanged
---   $16 which of them are of an ordered topic
---   $17 which are releases: their attempt is not counted, and their lease expiries stay
--- The results of several messages of one key are added up first, since an update changes a row only once.
+--   $15 consecutive failures of their keys' targets (null: unchanged)
+--   $16 which of them are in an ordered topic
+--   $17 which are releases, whose attempt is not counted and whose lease expiries stay
+-- The results of several messages of one key are combined first, since an update changes a row only
+-- once.
 with results as (
     select *
     from unnest(
@@ -63,7 +65,8 @@ of_key as (
         array_agg(t.id) as ids,
         coalesce(array_agg(t.id) filter (where t.frees), '{}') as ended,
         max(t.rest_ms) as rest_ms,
-        -- The cause of the longest pause. An aggregate with `order by` would start a sort for every key.
+        -- The cause of the longest pause. An aggregate with `order by` would start a sort for every
+        -- key.
         (max(array[lpad(t.rest_ms::text, 20, '0'), t.cause]) filter (where t.rest_ms > 0))[2] as rest_cause,
         case when min(t.failures) = 0 then 0 else max(t.failures) end as failed,
         array_agg(t.id) filter (where t.frees and t.in_order) as in_order
@@ -72,8 +75,9 @@ of_key as (
         and (t.frees or t.rest_ms > 0 or t.failures is not null)
     group by t.topic, t.key
 ),
--- The keys are locked in one order: otherwise two of these statements could wait for each other in a circle. Each key
--- is looked up by itself and written by the primary key, since the planner cannot estimate their number.
+-- The keys are locked in a fixed order, or two of these statements could deadlock. Each key is
+-- looked up separately and written by the primary key, since the planner cannot estimate their
+-- number.
 locked as materialized (
     select k.*, o.ids, o.ended, o.rest_ms, o.rest_cause, o.failed, o.in_order
     from (select * from of_key order by of_key.topic, of_key.key) as o
@@ -96,15 +100,15 @@ updated_keys as (
             else l.turns
         end,
         case
-            -- free_at stays the same if the next message goes on: a change of an indexed column would keep the update
-            -- from staying in its page.
+            -- free_at stays the same if the next message gets the slot, because changing an indexed
+            -- column would prevent a HOT update.
             when p.head is not null then l.free_at
             when l.rest_ms > 0 or l.head = any (l.ended) or l.turns && l.ended
                 then greatest(l.free_at, now() + l.rest_ms * interval '1 millisecond')
             else l.free_at
         end,
         case
-            -- The cause is that of the longest rest.
+            -- The cause is that of the longest pause.
             when l.rest_ms > 0 and now() + l.rest_ms * interval '1 millisecond' >= l.free_at then l.rest_cause
             else l.cause
         end,

@@ -2,7 +2,7 @@
 --   $1 IDs
 --   $2 lease IDs
 --   $3 to $6 as in pass_slot.sql
---   $7 which of them are of an ordered topic
+--   $7 which of them are in an ordered topic
 with deleted as (
     delete from {table} as m
     using unnest($1::uuid[], $2::uuid[], $7::boolean[]) as s (id, lease_id, in_order)
@@ -18,8 +18,9 @@ of_key as (
     where d.key is not null
     group by d.topic, d.key
 ),
--- The keys are locked in one order: otherwise two of these statements could wait for each other in a circle. Each key
--- is looked up by itself and written by the primary key, since the planner cannot estimate their number.
+-- The keys are locked in a fixed order, or two of these statements could deadlock. Each key is
+-- looked up separately and written by the primary key, since the planner cannot estimate their
+-- number.
 locked as materialized (
     select k.*, o.ids, o.in_order, 0 as rest_ms
     from (select * from of_key order by of_key.topic, of_key.key) as o
@@ -38,8 +39,8 @@ updated_keys as (
         l.key,
         p.head,
         case when l.turns && l.ids then array(select o.id from unnest(l.turns) as o (id) where o.id <> all (l.ids)) else l.turns end,
-        -- free_at stays the same if the key is not free: a change of an indexed column would keep the update from
-        -- staying in its page.
+        -- free_at stays the same if the key is not free, because changing an indexed column would
+        -- prevent a HOT update.
         case when p.head is null then greatest(l.free_at, now()) else l.free_at end
     from locked as l
     left join promoted as p on p.topic = l.topic and p.key = l.key

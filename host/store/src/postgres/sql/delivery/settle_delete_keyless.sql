@@ -1,5 +1,8 @@
--- Deletes delivered messages without a key whose lease is still held and returns them: $1 ids, $2 lease ids.
--- settle_delete.sql would take a third longer, for keys that this batch does not have.
+-- Deletes delivered messages that have no key and whose lease is still held, and returns those
+-- leases.
+--   $1 IDs
+--   $2 lease IDs
+-- settle_delete.sql would take a third longer, because it handles keys.
 delete from {table} as m
 using unnest($1::uuid[], $2::uuid[]) as s (id, lease_id)
 where m.id = any ($1::uuid[])

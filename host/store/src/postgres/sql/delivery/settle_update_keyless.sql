@@ -1,12 +1,12 @@
--- The part of settle.sql for messages that have no key and stay in the table, which would take a quarter longer there. It
--- returns the leases that were held.
+-- The part of settle.sql for messages that have no key and stay in the table, which would take a
+-- quarter longer there. It returns the leases that were held.
 --   $1 IDs
 --   $2 lease IDs
 --   $3 states
 --   $4 milliseconds until they are due again
 --   $5 reasons
 --   $6 errors
---   $7 entries of the history
+--   $7 history entries
 update {table} as m
 set state = s.state,
     available_at = case when s.state = 'pending' then now() + s.after_ms * interval '1 millisecond' else m.available_at end,

@@ -5,7 +5,7 @@ select
     pg_is_in_recovery() as standby,
     current_setting('transaction_read_only')::boolean as read_only,
     current_setting('server_encoding') <> 'SQL_ASCII' as checks_encoding,
-    -- Neon keeps its log on other machines, and reports fsync as off.
+    -- Neon keeps its WAL on other machines, and reports fsync as off.
     current_setting('fsync')::boolean or coalesce(current_setting('neon.timeline_id', true), '') <> '' as fsync,
     current_setting('full_page_writes')::boolean or coalesce(current_setting('neon.timeline_id', true), '') <> '' as full_page_writes,
     current_setting('synchronous_commit') as synchronous_commit,

@@ -1,4 +1,6 @@
--- The condition of the outbox table; no row if the table is missing. $1: the names of its own indexes.
+-- The outbox table's row counts, vacuum status, and missing or unused indexes.
+--   $1 the names of outboxd's own indexes
+-- Returns no row if the table is missing.
 select
     coalesce(s.n_live_tup, 0) as live,
     coalesce(s.n_dead_tup, 0) as dead,
@@ -17,7 +19,8 @@ select
             where i.indrelid = c.oid and i.indisvalid and ic.relname = name
         )
     ) as missing_indexes,
-    -- Foreign indexes that enforce no rule and were never read, though many rows were written.
+    -- The application's indexes that enforce no constraint and were never read, although many rows
+    -- were written.
     array(
         select ic.relname::text
         from pg_index as i

@@ -1,5 +1,5 @@
--- The address of a connection to this database by a relay of another environment. Unless $1, it must have
--- used this outbox last, as far as this role can see.
+-- Returns the address of a relay of another environment that is connected to this database. Unless
+-- $1 is true, the connection's last query must have used this outbox, as far as this role can see.
 select coalesce(host(a.client_addr), 'a local or hidden address')
 from pg_stat_activity as a
 where a.datname = current_database()

@@ -1,4 +1,7 @@
--- The current role, if it lacks one of the privileges $3 on the object $2 of the kind $1. A missing object needs none.
+-- Returns the current role if it lacks a privilege on an object. A missing object needs none.
+--   $1 the object's kind
+--   $2 its name
+--   $3 the privileges, separated by commas
 select current_user::text
 from unnest(string_to_array($3, ', ')) as privilege
 where not case

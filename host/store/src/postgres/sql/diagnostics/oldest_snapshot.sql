@@ -1,9 +1,11 @@
--- The holder of the oldest snapshot that vacuum must respect in this database: until the snapshot ends, dead rows of a
--- queue stay. A holder is a session, a standby, a prepared transaction or a replication slot. A session that has written and
--- sits idle in its transaction has no snapshot any more, but holds vacuum back by its transaction's id. If several hold vacuum
--- back equally, the one that began first is returned.
--- Standbys and slots have no start time, and this role may not see that of a session. Such a holder's name includes its
--- transaction, so a relay can tell for how long that has not changed.
+-- Finds the holder of the oldest snapshot that vacuum must respect in this database. Until that
+-- snapshot ends, the outbox's dead rows stay.
+-- A holder is a session, a standby, a prepared transaction or a replication slot. A session that
+-- has written and is idle in its transaction has no snapshot any more, but its transaction ID still
+-- blocks vacuum. If several are equally old, the one that began first is returned.
+-- Standbys and slots have no start time, and this role may be unable to see that of a session. The
+-- name of such a holder includes its transaction, so that a relay can measure how long it has
+-- stayed the same.
 select
     oldest.holder || case when oldest.age_s is null then ', since transaction ' || oldest.xid else '' end as holder,
     coalesce(oldest.age_s, {snapshot_age}) as age_s,
@@ -20,10 +22,11 @@ from (
         from pg_stat_activity
         where (backend_xmin is not null or backend_xid is not null)
             and pid <> pg_backend_pid()
-            -- Autovacuum's own workers have no user, and are left out. Their backend_type would tell them too, but it is
-            -- null for every session of another role if this role may not see it.
+            -- Autovacuum's workers have no user, and are left out. Their backend_type can't be used
+            -- for that, because it is null for the sessions that this role may not see.
             and usesysid is not null
-            -- Sessions that vacuum, as relays do, are left out: vacuums do not hold each other back.
+            -- Sessions that vacuum, as relays do, are left out: vacuums do not hold each other
+            -- back.
             and pid not in (select v.pid from pg_stat_progress_vacuum as v)
             -- A standby that is up to date holds nothing back.
             and (datname = current_database() or datname is null and age(backend_xmin) > 0)

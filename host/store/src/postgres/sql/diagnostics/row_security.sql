@@ -1,4 +1,5 @@
--- Those of the tables $1 in which row level security filters this role's rows, and whether a policy shows it any.
+-- Lists those of the tables $1 in which row level security applies to this role, and whether a
+-- policy lets it see any rows.
 select
     c.oid::regclass::text as name,
     exists (

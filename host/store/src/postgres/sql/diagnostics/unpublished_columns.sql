@@ -1,4 +1,5 @@
--- Those of the tables $1 that PostgreSQL 18 refuses to update: their replica identity has a column that is not published.
+-- Those of the tables $1 that PostgreSQL 18 refuses to update: their replica identity has a column
+-- that is not published.
 select c.oid::regclass::text
 from unnest($1::text[]) as own (name)
 join pg_class as c on c.oid = to_regclass(own.name)

@@ -1,5 +1,6 @@
--- Returns a row if finding no endpoints proves nothing: true if row security shows this role none of them, and false if the
--- table has no primary key, which a restore adds after the rows.
+-- Returns a row if endpoints may exist although a query has found none. It is true if row security
+-- hides all of them from this role. It is false if the table has no primary key, which a restore
+-- adds only after the rows.
 select h.is_filtered
 from (
     select case when row_security_active({endpoints_literal}::regclass) and pg_relation_size({endpoints_literal}::regclass) > 0 then

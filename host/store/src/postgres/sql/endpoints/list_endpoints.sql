@@ -1,4 +1,7 @@
--- A page of all endpoints: $1 state or null, $2 the ID before the page, $3 limit.
+-- A page of all endpoints.
+--   $1 state, or null for any
+--   $2 the last ID of the previous page
+--   $3 maximum number of endpoints
 select {endpoint_columns}
 from {endpoints}
 where ($1::text is null or state = $1)

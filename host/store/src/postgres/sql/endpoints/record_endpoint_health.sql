@@ -1,4 +1,7 @@
--- Records the result of an attempt, unless the endpoint has changed since: $1 ID, $2 revision, $3 error, or null for a success.
+-- Records the result of an attempt, unless the endpoint has changed since.
+--   $1 ID
+--   $2 revision
+--   $3 error, or null for a success
 -- It does not wait for an application's transaction, since the next attempt records its result too.
 update {endpoints}
 set failing_since = case when $3::text is not null then coalesce(failing_since, now()) end,

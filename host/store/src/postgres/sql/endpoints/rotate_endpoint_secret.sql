@@ -1,4 +1,7 @@
--- Replaces the secret unless it is the current one: $1 ID, $2 secret, $3 grace period in milliseconds.
+-- Replaces an endpoint's secret, unless the new one is the same.
+--   $1 ID
+--   $2 secret
+--   $3 milliseconds for which the previous secret stays valid
 update {endpoints}
 set previous_secret = secret,
     previous_secret_expires_at = now() + $3::bigint * interval '1 millisecond',

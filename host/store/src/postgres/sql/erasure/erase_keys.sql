@@ -1,4 +1,4 @@
--- Forgets keys that have no message with a slot or waiting for one: $1 keys, of any topic.
+-- Deletes the keys that have no message with a slot or waiting for one: $1 keys, of any topic.
 -- A key that was written since the statement began has another ctid, and stays.
 delete from {keys}
 where ctid = any (array(

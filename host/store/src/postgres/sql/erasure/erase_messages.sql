@@ -1,4 +1,4 @@
--- Deletes finished messages: $1 ids.
+-- Deletes finished messages: $1 IDs.
 delete from {table} as m
 where m.id = any (array(
     select l.id

@@ -1,4 +1,4 @@
--- Deletes the replace keys of erased messages: $1 ids.
+-- Deletes the replace keys of erased messages: $1 IDs.
 delete from {replacements} as r
 where r.message_id = any ($1::uuid[])
     and not exists (select 1 from {table} as m where m.id = r.message_id)

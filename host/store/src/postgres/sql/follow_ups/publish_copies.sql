@@ -1,7 +1,13 @@
--- Copies messages whose lease is still held: $1 ids, $2 lease ids, $3 topics of the copies, $4 their keys (null keeps
--- the key), $5 headers to add, $6 what precedes the dedup key. The lock keeps the lease until the settle that follows.
--- A copy is skipped if an earlier one with its dedup key still waits. One that has ended, expired or been cancelled gives
--- the key up.
+-- Inserts the fan-out copies of messages whose lease is still held.
+--   $1 IDs
+--   $2 lease IDs
+--   $3 topics of the copies
+--   $4 their keys (null keeps the original's)
+--   $5 headers to add
+--   $6 prefixes of their dedup keys
+-- The lock keeps the lease until the settle that follows. A copy is skipped if an earlier one with
+-- its dedup key still waits. An earlier one that has finished, expired or been cancelled loses the
+-- dedup key instead.
 with originals as materialized (
     select {m.tenant}m.id, m.lease_id, m.key, m.payload, m.headers, m.dedup_key, m.created_at, m.expires_at, m.tableoid as table_oid
     from {table} as m
@@ -9,8 +15,9 @@ with originals as materialized (
         and m.state || '' = 'processing'
     for no key update
 ),
--- A copy's dedup key is a digest that covers its topic: in an adopted table, the column may be unique by itself, and short.
--- If it is too short for the digest (`atttypmod` is its length plus 4), copies get no dedup key.
+-- A copy's dedup key is a digest that covers its topic: in an adopted table, the column may be
+-- unique by itself, and short. If it is too short for the digest (`atttypmod` is its length plus
+-- 4), copies get no dedup key.
 copies as materialized (
     select
         n.id,

@@ -1,5 +1,12 @@
--- Inserts the messages of handlers whose lease is still held: $1 ids and $2 lease ids of the handled messages, $3 topics,
--- $4 keys, $5 payloads, $6 headers, $7 milliseconds until due. The lock keeps the lease until the settle that follows.
+-- Inserts the follow-ups of messages whose lease is still held.
+--   $1 IDs of the handled messages
+--   $2 their lease IDs
+--   $3 topics
+--   $4 keys
+--   $5 payloads
+--   $6 headers
+--   $7 delays in milliseconds
+-- The lock keeps the lease until the settle that follows.
 with causes as materialized (
     select {m.tenant}m.id, m.lease_id
     from {table} as m

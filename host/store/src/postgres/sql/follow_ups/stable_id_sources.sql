@@ -1,4 +1,5 @@
--- What the stable IDs of these messages' copies are derived from, or no rows if those are not enabled: $1 ids.
+-- Returns the values from which the stable IDs of these messages' copies are derived: $1 IDs.
+-- Returns no rows unless stable IDs are enabled.
 select
     m.id::text,
     case when isfinite(m.created_at) then floor(extract(epoch from m.created_at::timestamptz) * 1000)::bigint end,

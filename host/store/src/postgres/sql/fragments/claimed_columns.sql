@@ -1,10 +1,10 @@
--- What a claim returns for message m: $4 largest payload.
+-- The columns that a claim returns for message m: $4 maximum payload size.
 m.id,
 m.topic,
 {published_key},
--- The payload is returned uncast, since the producer's bytes must survive whatever the column's type. Up to 2000
--- stored bytes the payload is small, also unpacked. The length of a larger one is that of the wire form of a
--- one-column row, less its 12 bytes of head.
+-- The payload is not cast, so that the producer's bytes survive whatever the column's type. A
+-- payload of up to 2000 stored bytes is small even when decompressed. A larger one is measured as
+-- the wire format of a one-column row, minus its 12-byte header.
 case
     when pg_column_size(m.payload) <= 2000 or octet_length(record_send(row(m.payload))) - 12 <= $4 then m.payload
     -- A binary payload is stored encoded, in at most twice its size.

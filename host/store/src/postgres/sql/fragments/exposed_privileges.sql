@@ -1,5 +1,6 @@
--- The privileges on the outbox that reach a role of Supabase or PostgREST which serves browsers. Each row has those roles and a
--- statement that revokes some. The grants to public that producers rely on give no access by themselves, so they are left out.
+-- The privileges on the outbox that reach a role of Supabase or PostgREST which serves browsers.
+-- Each row has those roles and a statement that revokes some of the privileges. The grants to
+-- public that producers rely on give no access by themselves, so they are left out.
 with own as (
     select (parse_ident(qualified))[2]::name as name
     from unnest(array[

@@ -1,5 +1,6 @@
--- The history of message m with the entry of settlement s appended; $7 has the entries of all settlements. Most entries
--- of a batch are equal, so each distinct one is parsed once. Parsing one per row took a third of a settle.
+-- The history of message m with the entry of result s appended. $7 has the entries of all results.
+-- Most entries of a batch are equal, so each distinct one is parsed once. Parsing one per row would
+-- take a third of a settle.
 case when jsonb_array_length(m.history) < 20 then m.history else m.history - 0 end || (
     (
         select jsonb_object_agg(e.entry, jsonb_build_array(e.entry::jsonb || clock.at))

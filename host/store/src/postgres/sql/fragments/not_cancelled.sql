@@ -1,5 +1,6 @@
--- Whether message o may be claimed: no cancellation in the control table is about it or its ancestors (cancellations.rs).
--- Producers delete messages that are waiting, so a first attempt needs no lookup unless it is a copy or part of a series.
+-- Whether message o may be claimed: no cancellation in the control table is about it or its
+-- ancestors (cancellations.rs). Producers delete messages that are waiting, so a first attempt
+-- needs no lookup unless it is a copy or part of a series.
 case
     when o.attempts = 0 and o.reason is null and strpos(o.topic, '/') = 0 and (o.key is null or o.headers ->> 'outboxd-series' is null)
         then true

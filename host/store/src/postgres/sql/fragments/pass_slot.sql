@@ -1,9 +1,10 @@
--- Passes the slots of the ordered keys in `locked` to their next messages, as write_key_slots.sql would. That saves a second
--- write of each key. It defines `promoted`, the keys' new heads; `removed_keys`, those that have no message left; and
--- `successors`, the new heads that it has claimed (successors.rs).
+-- Passes the slots of the ordered keys in `locked` to their next messages, as write_key_slots.sql
+-- would. That saves a second write of each key. It defines `promoted` (the keys' new heads),
+-- `removed_keys` (the keys that have no message left), and `successors` (the new heads that it has
+-- claimed, see successors.rs).
 --   $3 their lease in milliseconds
---   $4 the largest payload
---   $5 the topics in which it claims
+--   $4 maximum payload size
+--   $5 the topics to claim from
 --   $6 their lease ID
 freed as materialized (
     select
@@ -25,8 +26,8 @@ freed as materialized (
         and l.rest_ms = 0
         and l.free_at <= now()
 ),
--- The message may have ended meanwhile, so its state is checked again under the lock. If another session has it locked,
--- write_key_slots.sql gives the slot later.
+-- The message may have finished meanwhile, so its state is checked again under the lock. If another
+-- session has it locked, write_key_slots.sql gives the slot later.
 next as materialized (
     select
         o.id,
@@ -63,8 +64,8 @@ successors as (
         {claimed_columns},
         0::bigint as key_failures
 ),
--- A key that was written since this statement began may have held messages that it cannot see. That version of the key's row
--- is invisible here too, so it is not deleted.
+-- A key that was written since this statement began may have held messages that it cannot see. That
+-- version of the key's row is invisible here too, so it is not deleted.
 removed_keys as (
     delete from {keys} as k
     where k.ctid = any (array(select freed.place from freed where freed.next_id is null))

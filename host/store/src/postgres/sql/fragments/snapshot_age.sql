@@ -1,5 +1,5 @@
--- How long `oldest` has been held at least: since the delivery of a message that a later transaction has written. It looks at
--- one message for each power of two in seconds.
+-- A lower bound for the age of the snapshot `oldest`, in seconds: the time since the delivery of a
+-- message that a later transaction wrote. It checks one message for each power of two in seconds.
 (
     select max(extract(epoch from clock_timestamp() - m.delivered_at))::float8
     from generate_series(3, 20) as power

@@ -1,5 +1,6 @@
--- The messages that wait or are in flight: of each topic, at most $1 that are due, as many that are due later, and as many that are
--- held. The scans jump from topic to topic in the indexes. An adopted table may allow null.
+-- Reads the unfinished messages of each topic: at most $1 that are due, as many that are due later,
+-- and as many that are held. The scans skip from topic to topic in the indexes. In an adopted
+-- table, the topic and the due time may be null.
 -- Histories are large, so they are read only while few messages are undelivered.
 few_messages (is_few) as materialized (
     select count(*) <= 1000

@@ -1,6 +1,6 @@
--- Takes their turns from discarded messages, so that the next ones of their keys go on: $1 ids. The statement runs
--- after discard.sql, in the same transaction: only a statement that begins when the messages are dead sees a turn that
--- they were given while discard.sql waited for them.
+-- Frees the key slots of discarded messages, so that their keys' next messages can run: $1 IDs.
+-- It runs after discard.sql, in the same transaction. It has to be a separate statement to see a
+-- slot that a message was given while discard.sql waited for its lock.
 with of_key as materialized (
     select m.topic, m.key, array_agg(m.id) as ids
     from {table} as m
@@ -8,8 +8,9 @@ with of_key as materialized (
         and m.key is not null
     group by m.topic, m.key
 ),
--- The keys are locked in one order: otherwise two of these statements could wait for each other in a circle. Each key
--- is looked up by itself and written by the primary key, since the planner cannot estimate their number.
+-- The keys are locked in a fixed order, or two of these statements could deadlock. Each key is
+-- looked up separately and written by the primary key, since the planner cannot estimate their
+-- number.
 locked as materialized (
     select k.*, o.ids
     from (select * from of_key order by of_key.topic, of_key.key) as o

@@ -1,5 +1,7 @@
--- Held first attempts of keys: $1 places of the keys, $2 for each whether it needs the newest one instead of the oldest
--- ones, $3 messages per key.
+-- Returns the held messages of some keys that have had no attempt yet.
+--   $1 the ctids of the keys
+--   $2 for each key, whether it needs its newest message as a probe instead of its oldest ones
+--   $3 maximum number of messages per key
 select asked.place, m.id::text as id, m.seq
 from unnest($1::text[], $2::boolean[]) as asked (place, is_probe)
 cross join lateral (select l.topic, l.key from {keys} as l where l.ctid = asked.place::tid limit 1) as k

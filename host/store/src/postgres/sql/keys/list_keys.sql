@@ -1,6 +1,11 @@
--- The keys of topics that are ordered or limited by key, each with the message at its head, longest wait first: $1
--- topic, $2 state (null: any), $3 most keys, $4 most waiting messages to count per key.
--- clock_timestamp() is right, not now(): a settle that ended after this statement began has written a later free_at.
+-- Lists the keys of topics that are ordered or limited by key, each with the message at its head,
+-- longest wait first.
+--   $1 topic (null: any)
+--   $2 state (null: any)
+--   $3 maximum number of keys
+--   $4 maximum number of waiting messages to count per key
+-- It uses clock_timestamp(), because a settle that ended after this statement began has written a
+-- free_at that is later than now().
 select topic, key, state, head, since_ms, reason, error, due_in_ms,
     (
         select count(*)
@@ -33,7 +38,7 @@ from (
             when m.state = 'dead' then least(greatest(m.dead_at, 'epoch'), '9999-12-31 00:00:00+00')
             else least(greatest(m.created_at, 'epoch'), '9999-12-31 00:00:00+00')
         end) * 1000)::bigint as since_ms,
-        -- The cause of a rest says more than the reason of the last failure.
+        -- The cause of a pause is more useful than the reason for the last failure.
         case when k.free_at > clock_timestamp() and m.state is distinct from 'dead' then k.cause else m.reason end as reason,
         m.last_error as error,
         case

@@ -1,4 +1,5 @@
--- Pauses key $2 of topic $1 for $3 milliseconds, and takes its slot from a head that is due but not claimed.
+-- Pauses key $2 of topic $1 for $3 milliseconds, and takes its slot from a head that is due but not
+-- claimed.
 with unclaimed as materialized (
     select m.id
     from {table} as m

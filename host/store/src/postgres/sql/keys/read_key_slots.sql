@@ -1,19 +1,21 @@
--- Reads the keys that have due messages or a free slot, each joined with the messages that may get the slot.
+-- Reads the keys that have due messages or a free slot, each joined with the messages that may get
+-- the slot.
 --   $1 topics
 --   $2 due messages to read per topic
 --   $3 free keys to read per topic
 --   $4 whether to read keys whose slot is taken, so that their other messages can be held
 --   $5 held messages to read per key
 --   $6 whether only first attempts count as due
---   $7, $8 the position to start at
+--   $7 and $8 the due time and ID to start at
 --   $9 the time from which free keys are read
---   $10 which of the topics are ordered
+--   $10 which topics are ordered
 --
--- It adds the keys that are missing. An ordered one gets its head at once, and is returned as one row with that head and no
--- place. A row with neither stands for a new key that needs more, and that the next statement sees.
+-- It also adds the keys that have no row yet. A new ordered key gets its head at once, and is
+-- returned as one row with that head and an empty `place`. A row with neither means that a new key
+-- needs more work, so the caller has to run the statement again.
 --
--- Each key and message is looked up by itself: the planner expects one or two rows in each of these lists, and would
--- otherwise join all of them with each other.
+-- Each key and message is looked up separately. The planner expects one or two rows in each of
+-- these lists, and would otherwise join all of them with each other.
 with lane as materialized (
     select asked.topic, asked.due_us, asked.id, asked.is_ordered, asked.number - 1 as number
     from unnest($1::text[], $7::bigint[], $8::uuid[], $10::boolean[]) with ordinality as asked (topic, due_us, id, is_ordered, number)
@@ -41,7 +43,8 @@ due as materialized (
     where o.key is not null
         and ($4 or k.head is null or k.free_at > 0)
 ),
--- The head is locked, since it may have ended meanwhile. A message whose lease has expired may have to go before it.
+-- The head is locked, since it may have finished meanwhile. A message whose lease has expired may
+-- have to go before it.
 new_keys as materialized (
     select
         {due.tenant}due.topic,
@@ -66,7 +69,7 @@ new_keys as materialized (
     where due.place is null
     group by {due.tenant}due.topic, due.key
 ),
--- The keys are added in one order: otherwise two relays that add the same keys could wait for each other in a circle.
+-- The keys are added in a fixed order, or two relays that add the same keys could deadlock.
 added as (
     insert into {keys} ({tenant}topic, key, head)
     select {due.tenant}due.topic, due.key, due.head from new_keys as due order by due.topic, due.key

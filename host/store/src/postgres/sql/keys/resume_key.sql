@@ -1,6 +1,7 @@
--- Ends the rest of key $2 of topic $1, makes a waiting message at its head due, and wakes the relays that sleep.
--- Returns a row if it changed anything. The message is locked before the key, in the same order as by a settle:
--- otherwise the two could deadlock.
+-- Ends the pause of key $2 of topic $1, makes a waiting message at its head due, and notifies idle
+-- relays. Returns a row if it changed anything.
+-- The message is locked before the key, in the same order as by a settle. Otherwise the two could
+-- deadlock.
 with due as (
     update {table} as m
     set available_at = now()

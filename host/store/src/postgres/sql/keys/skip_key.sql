@@ -1,6 +1,7 @@
--- Lets the next message of key $2 of topic $1 go on if the one at its head is dead or deleted, and wakes the relays
--- that sleep. Returns a row if it did. The head is locked first, in the same order as by a settle, and read under the
--- lock: otherwise a message that somebody redrives at this moment would run beside the next one.
+-- Unblocks key $2 of topic $1 if the message at its head is dead or deleted, and notifies idle
+-- relays. Returns a row if it did.
+-- The head is locked first, in the same order as by a settle, and is read under the lock. Otherwise
+-- a message that is being redriven would run at the same time as the next one.
 with seen as materialized (
     select k.head from {keys} as k where k.topic = $1 and k.key = $2
 ),

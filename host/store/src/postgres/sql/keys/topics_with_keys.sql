@@ -1,4 +1,5 @@
--- The topics that have a key. The scan jumps from one to the next in the index.
+-- Lists the topics that have rows in the keys table. The scan skips from topic to topic in the
+-- index.
 with recursive topics as (
     (
         select topic

@@ -1,7 +1,9 @@
--- Makes held messages pending in a topic that is no longer ordered or limited by key, and forgets keys that hold none:
--- $1 topic, $2 most messages and keys. Returns how many rows it changed.
--- The statement never waits for a lock: locked rows are left for the next call. Released messages leave the index that
--- is read here, so that no call reads them twice.
+-- Makes held messages pending in a topic that is no longer ordered or limited by key, and deletes
+-- the keys that have none. Returns how many rows it changed.
+--   $1 topic
+--   $2 maximum number of messages and keys
+-- It never waits for a lock, and leaves locked rows for the next call. A message that becomes
+-- pending leaves the index that is read here, so no call reads it twice.
 with chosen as materialized (
     select
         k.place,
@@ -43,7 +45,7 @@ gone as (
         select c.place
         from chosen as c
         where c.holds = c.holds_seen
-            -- At the limit some held messages may not have been seen, so no key is forgotten.
+            -- At the limit, some held messages may not have been seen, so no key is deleted.
             and (select count(*) from waiting) < $2
             and c.key not in (select w.key from waiting as w)
     ))

@@ -1,12 +1,15 @@
 -- Writes which messages have the keys' slots, and returns how many keys it changed.
 --   $1 the keys as JSON, decided from the rows of read_key_slots.sql
 --
--- Keys that were written since then are left for the next call, and so are locked rows: a statement that never waits
--- for a lock cannot be part of a deadlock. If a message that was to get its turn is locked, its key gets no head, and a
--- later call looks again. If that lasts, the key is paused as in turns.rs.
+-- Keys that were written since that read are left for the next call. So are locked rows, because a
+-- statement that never waits for a lock cannot deadlock. If a message that should get a slot is
+-- locked, its key gets no head, and a later call tries again. If that lasts, the key is paused as
+-- in turns.rs.
 --
--- Messages can be held behind any head, so that change alone applies to an ordered key as it is now. A busy key is written
--- too often for its backlog to be held otherwise. It is found by its last message, since the first may be deleted by now.
+-- Messages can be held behind any head. So a change that only holds messages is applied to an
+-- ordered key even if that was written meanwhile. A busy key is written too often for its backlog
+-- to be held otherwise. The key is found by its last message, since the first may be deleted by
+-- now.
 with decided as materialized (
     select
         coalesce(k.place, d.place) as place,
@@ -68,7 +71,7 @@ behind as materialized (
     ) as m
     where l.held <> '{}'
 ),
--- A message that gets its turn is due from now, so keys take turns with each other.
+-- A message that gets a slot is due from now, so that keys are served in rotation.
 made_pending as (
     update {table} as m
     set state = 'pending', available_at = greatest(m.available_at, now())
@@ -77,7 +80,7 @@ made_pending as (
 held as (
     update {table} as m
     set state = 'held',
-        -- A message in processing is under a lease that was lost.
+        -- If the message is still `processing`, its lease has expired.
         lapses = least(coalesce(m.lapses, 0), 2147483646) + case when m.state = 'processing' then 1 else 0 end,
         lease_id = null
     where m.id = any (array(select b.id from behind as b))
@@ -97,7 +100,8 @@ updated_keys as (
         turns = array(select t.id from unnest(l.turns) as t (id) where t.id <> all (l.given) or t.id in (select g.id from given as g)),
         free_at = case when l.is_paused then now() + case l.cause when 'locked' then interval '2 s' else interval '0.1 s' end else l.free_at end,
         cause = case when l.is_paused then 'locked' when l.given <> '{}' then nullif(l.cause, 'locked') else l.cause end,
-        -- Relays of earlier versions read holds: it tells them that the key may have messages which they have not seen.
+        -- Relays of earlier versions read `holds`. It tells them that the key may have messages
+        -- which they have not seen.
         holds = k.holds + least(cardinality(l.held), 1)
     from outcome as l
     where k.ctid = l.place

@@ -1,4 +1,4 @@
--- Payloads as they are stored: $1 ids, $2 largest payload to load.
+-- Payloads as they are stored: $1 IDs, $2 maximum size of a payload to load.
 select m.id::text,
     case when pg_typeof(m.payload) = 'bytea'::regtype then m.payload::text::bytea else convert_to(m.payload::text, 'UTF8') end
 from {table} as m

@@ -1,6 +1,10 @@
--- Makes dead letters pending again, oldest death first: $1 ids, $2 most messages, $3 milliseconds from one to the next,
--- $4 milliseconds until the first. An expiry that has passed is removed, or the message would die again at once.
--- A message that was discarded before its first attempt keeps its delay.
+-- Makes dead letters pending again, in the order in which they died.
+--   $1 IDs
+--   $2 maximum number of messages
+--   $3 milliseconds from one to the next
+--   $4 milliseconds until the first
+-- An expiry that has passed is removed, or the message would die again at once. A message that was
+-- discarded before its first attempt keeps its delay.
 with chosen as (
     select o.id, row_number() over (order by o.dead_at, o.id) - 1 as place
     from (

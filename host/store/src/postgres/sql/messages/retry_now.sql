@@ -1,4 +1,5 @@
--- Makes pending messages due now: $1 ids, $2 most messages. An overdue message keeps its place.
+-- Makes pending messages due now: $1 IDs, $2 maximum number of messages.
+-- An overdue message keeps its due time.
 update {table} as m
 set available_at = least(m.available_at, now())
 where m.id = any (array(

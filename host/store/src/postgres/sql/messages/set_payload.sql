@@ -1,4 +1,4 @@
--- Replaces a dead letter's payload: $1 id, $2 JSON.
+-- Replaces a dead letter's payload: $1 ID, $2 JSON.
 update {table}
 set payload = {new_payload}
 where id = $1

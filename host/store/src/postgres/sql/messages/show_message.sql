@@ -1,12 +1,12 @@
--- One message with all its details: $1 id, $2 largest payload to load.
--- A binary payload of up to 64 MiB is always loaded, since only decoding tells its size.
+-- One message with all its details: $1 ID, $2 maximum size of a payload to load.
+-- A binary payload of up to 64 MiB is always loaded, since its size is known only after decoding.
 select
     {summary_columns},
     m.last_error,
     m.dedup_key,
     case when octet_length(m.headers::text) <= {headers_bytes_max} then m.headers::text else '{}' end as headers,
-    -- The wire form of a one-column row, less its head (12 bytes, and the version byte of jsonb), has the payload's own
-    -- bytes, whatever its type.
+    -- The wire format of a one-column row has the payload's own bytes, whatever its type, after a
+    -- header of 12 bytes and the version byte of jsonb.
     case
         when octet_length(record_send(row(m.payload))) - 12 <= $2
             or strpos(m.headers::text, 'outboxd-content-type') > 0 and octet_length(record_send(row(m.payload))) <= 67108864

@@ -1,5 +1,7 @@
--- A topic's waiting messages that became due lately and have had no attempt: $1 topic, $2 most milliseconds since they
--- became due, $3 most messages.
+-- Lists a topic's waiting messages that recently became due and have had no attempt.
+--   $1 topic
+--   $2 the longest time since they became due, in milliseconds
+--   $3 maximum number of messages
 select m.id::text
 from {table} as m
 where (m.topic = $1 and m.state in ('pending', 'processing') or m.topic = $1 and m.state = 'held')

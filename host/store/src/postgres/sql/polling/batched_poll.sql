@@ -1,6 +1,7 @@
--- One outbox's part of the batched poll: whether a message or a key is due within $1 milliseconds, or a cancellation is
--- recorded. It must be true whenever due_topics.sql finds something. Jumping from topic to topic would double the plan that
--- a connection keeps for every outbox, so it reads up to 1,000 rows instead. An outbox with more looks for itself.
+-- One outbox's part of the batched poll: whether a message or a key is due within $1 milliseconds,
+-- or a cancellation is recorded. It must be true whenever due_topics.sql finds something.
+-- Skipping from topic to topic would double the plan that a connection keeps for every outbox, so
+-- it reads up to 1,000 rows instead. An outbox with more runs its own poll.
 coalesce(
     (
         select true

@@ -1,8 +1,10 @@
--- Each topic's first unfinished message and first free key, as polling.rs reads them. The topics $1 are read only from the
--- positions $2 and $3 on, and only until a second from now: each claim leaves a dead entry at the end of its lease.
--- The scan jumps from topic to topic in the index: thousands of topics cost as many probes, and millions of rows cost
--- nothing. It covers only the gaps between those topics.
--- The delete changes nothing, but fails on a read-only server: an idle relay would otherwise stay on a demoted primary.
+-- Each topic's first unfinished message and first free key, for polling.rs. The topics $1 are read
+-- only from the due times $2 and IDs $3 until a second from now, because each claim leaves a dead
+-- index entry at the end of its lease.
+-- To find the other topics, the scan skips from topic to topic in the index, so its cost grows with
+-- the number of topics, not of rows.
+-- The delete changes nothing, but fails on a read-only server. An idle relay would otherwise stay
+-- on a demoted primary.
 with recursive writable as (
     delete from {control} where false
 ),
@@ -16,7 +18,7 @@ gaps as (
 topics as (
     select gaps.topic, gaps.before, oldest.available_at, oldest.id
     from gaps
-    -- No jump reaches the empty topic.
+    -- Skipping to the next topic never finds the empty one.
     left join lateral (
         select o.available_at, o.id
         from only {table} as o
@@ -117,7 +119,7 @@ select
     due.id,
     (extract(epoch from now()) * 1000000)::bigint as now_us,
     (select c.paused_at from {control} as c where c.topic = due.topic and c.key = '') is not null
-        -- The start of a topic that is paused with its plugin: see deploys.rs.
+        -- The topic has a prefix that is paused with its plugin: see deploys.rs.
         or exists (
             select from paused_starts as p where left('paused with their plugin are the topics: ' || due.topic, length(p.start)) = p.start
         ) as is_paused

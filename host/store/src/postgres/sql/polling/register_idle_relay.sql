@@ -1,5 +1,5 @@
--- Says that relay $1 sleeps, which producers believe for $2 milliseconds: from now on a publish notifies.
--- A crash may lose this, so the commit waits neither for the disk nor for a standby.
+-- Registers relay $1 as idle for $2 milliseconds. During that time, a publish sends a notification.
+-- Losing this in a crash is harmless, so the commit waits neither for the disk nor for a standby.
 with said as (
     insert into {sleepers} as s (relay, until)
     values ($1, now() + $2 * interval '1 millisecond')

@@ -1,6 +1,7 @@
--- Says that relay $1 is awake: it claims until nothing is due, so producers need not notify it. If its sleep was the
--- last to end, the sleeps of the others count from now on; if another relay has gone to sleep meanwhile, that relay's
--- sleep stays valid.
+-- Removes relay $1 from the idle relays. It now claims until nothing is due, so producers need not
+-- notify it.
+-- The sequence holds the time until which producers notify. If that came from this relay, it is set
+-- from the remaining ones. If another relay has registered a later time meanwhile, that stays.
 with woken as (
     delete from {sleepers}
     where relay = $1

@@ -1,4 +1,5 @@
--- Copies messages for a replay: $1 the copies as JSON. Each original is looked up by itself, whatever the planner expects.
+-- Copies messages for a replay: $1 the copies as JSON.
+-- Each original is looked up separately, whatever the planner estimates.
 insert into {table} ({tenant_and_seq}id, topic, key, payload, headers, available_at, created_at, expires_at)
 select
     {replayed_tenant_and_seq}(n.copy ->> 'id')::uuid,

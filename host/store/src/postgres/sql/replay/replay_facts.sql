@@ -1,4 +1,5 @@
--- What a replay needs beyond a listing: $1 ids. A cancelled message counts as expired, also before a relay has recorded that.
+-- The columns that a replay needs in addition to those of a list: $1 IDs.
+-- A cancelled message counts as expired, even before a relay has marked it so.
 select
     m.id::text,
     m.seq,

@@ -1,5 +1,5 @@
--- Makes finished messages pending again: $1 ids, $2 the messages as JSON. An expiry that has passed is removed, or the
--- message would die at once.
+-- Makes finished messages pending again: $1 IDs, $2 the messages as JSON.
+-- An expiry that has passed is removed, or the message would die at once.
 update {table} as m
 set state = 'pending',
     attempts = 0,

@@ -1,5 +1,8 @@
--- A page of the index of finished messages: $1 and $2 least and greatest age in milliseconds, $3 time and $4 ID of the row
--- before the page, $5 most rows. Only a copy needs its headers.
+-- A page of delivered or dead messages, in the order in which they finished.
+--   $1 and $2 minimum and maximum age in milliseconds
+--   $3 and $4 the time and ID of the last row of the previous page
+--   $5 maximum number of rows
+-- Headers are returned only for copies, since only they need them.
 select m.id::text,
     (extract(epoch from m.{finished}_at::timestamptz) * 1000000)::bigint,
     (extract(epoch from now() - m.{finished}_at) * 1000)::bigint,

@@ -1,5 +1,8 @@
--- Deletes delivered messages: $1 least age in milliseconds, $2 most messages, $3 number of the oldest to leave. Skips
--- locked rows.
+-- Deletes delivered messages.
+--   $1 minimum age in milliseconds
+--   $2 maximum number of messages
+--   $3 number of the oldest to skip
+-- Skips locked rows.
 delete from {table} as m
 where m.id = any (array(
     select o.id

@@ -1,4 +1,5 @@
--- Deletes at most $2 replace keys that were last due more than $1 milliseconds ago and have no unfinished message.
+-- Deletes at most $2 replace keys that were last due more than $1 milliseconds ago and have no
+-- unfinished message.
 delete from {replacements} as r
 where r.due_at < now() - $1 * interval '1 millisecond'
     and r.ctid = any (array(

@@ -1,6 +1,6 @@
--- The most pages that a vacuum of the messages and their keys would visit, and whether this role may vacuum them:
--- members of the tables' owner and of the database's owner may, and from PostgreSQL 17 on roles with the privilege
--- MAINTAIN.
+-- The maximum number of pages that a vacuum of the messages and their keys would visit, and whether
+-- this role may vacuum them. Members of the tables' owner or the database's owner may, and since
+-- PostgreSQL 17 so may roles with the MAINTAIN privilege.
 select
     (sum(pg_relation_size(c.oid)) / current_setting('block_size')::bigint)::bigint as pages,
     bool_and(

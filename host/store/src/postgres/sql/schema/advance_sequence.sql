@@ -1,5 +1,6 @@
--- Moves the sequence past the table: $1 the distance. Waiting messages that were published
--- since the sequence started again move with it, so that they follow the older ones. No rollback undoes `setval`, so it runs last.
+-- Advances the sequence by $1, so that it is ahead of the table again. Unfinished messages that
+-- were published since the sequence restarted are renumbered too, so that they follow the older
+-- ones. A rollback doesn't undo `setval`, so it runs last.
 with before as materialized (
     select nextval({seq_literal}) as given
 ),

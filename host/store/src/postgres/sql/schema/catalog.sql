@@ -1,5 +1,6 @@
--- The objects named $2 in schema $1, and the parts of those tables. An index that is invalid counts as missing, and so does a
--- trigger that calls a function in another schema.
+-- Lists the objects named $2 in schema $1, and the columns, indexes, triggers and constraints of
+-- those tables. An invalid index counts as missing, and so does a trigger that calls a function in
+-- another schema.
 with own as (
     select c.oid, c.relname::text as name, c.relkind, c.relnamespace
     from pg_class as c

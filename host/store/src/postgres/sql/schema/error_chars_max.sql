@@ -1,4 +1,4 @@
--- The most characters of an error in an adopted table; null if there is no limit.
+-- The length limit of `last_error` in an adopted table, in characters. Null if there is no limit.
 select (
     select (a.atttypmod - 4)::bigint
     from pg_attribute as a

@@ -1,4 +1,4 @@
--- The last statement needs to know whether the outbox is new.
+-- Remembers whether the outbox is new, for the last statement of this script.
 do $outboxd_body$
 begin
     perform set_config('outboxd.is_new', (to_regclass({table_literal}) is null)::text, false);

@@ -1,6 +1,7 @@
--- Repairs messages that break the table's check: they are older than the check, which now refuses every update of them.
--- Delivered messages are left out, since they are only deleted, and so are messages without a topic, which no plugin
--- gets.
+-- Repairs messages that violate the table's check constraint. They are older than the constraint,
+-- which now rejects every update of them.
+-- Delivered messages are left out, since they are only ever deleted. So are messages without a
+-- topic, which no plugin gets.
 update {table} as m
 set attempts = greatest(m.attempts, 0),
     lapses = greatest(m.lapses, 0),

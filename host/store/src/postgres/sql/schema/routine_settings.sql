@@ -1,5 +1,5 @@
--- The statements that restore what "create or replace" resets in the functions named $2 in schema $1. Their owner may have
--- made one "security definer", for example.
+-- The statements that restore what "create or replace" resets in the functions named $2 in schema
+-- $1. Their owner may have made one "security definer", for example.
 select format('alter function %s %s', p.oid::regprocedure, a.attribute)
 from pg_proc as p
 join pg_namespace as n on n.oid = p.pronamespace

@@ -1,5 +1,6 @@
--- Whether the wake function is from an earlier outboxd, which its text tells, or its sequence is unlogged, or the
--- other functions have a revision before $1, and this role may replace them.
+-- Whether the functions are outdated, and this role may replace them. They are outdated if the wake
+-- function has the text of an earlier outboxd, if its sequence is unlogged, or if the other
+-- functions have a revision before $1.
 select exists (
     select
     from pg_proc as p

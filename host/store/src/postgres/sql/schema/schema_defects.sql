@@ -1,4 +1,5 @@
--- What a restore, a clone or a bulk load can lose while every object is there, and the statement that fixes it.
+-- Finds what a restore, a clone or a bulk load can break although every object exists: grants,
+-- triggers, defaults and keys. Each row describes one defect, and has the statement that fixes it.
 with own as (
     select to_regclass({table_literal}) as messages, to_regclass({seq_literal}) as seq, to_regproc({new_id_literal}) as new_id
     -- Citus has other keys and defaults.

@@ -1,5 +1,5 @@
--- The last place that the sequence gave to a message, and the highest in the table. No index has the places, so the
--- highest is taken from the newest 1000 ids and the 1000 latest deliveries.
+-- The last value of the sequence, and the highest `seq` in the table. That column has no index, so
+-- the highest is taken from the 1,000 newest IDs and the 1,000 latest deliveries.
 select
     coalesce(pg_sequence_last_value({seq_literal}::regclass), 0) as given,
     greatest(

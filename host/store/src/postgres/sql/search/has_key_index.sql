@@ -1,4 +1,5 @@
--- Whether an index finds delivered messages by key. A copy of the table may have it under another name.
+-- Whether an index finds delivered messages by key. A copy of the table may have it under another
+-- name.
 select count(*)
 from pg_index as i
 where i.indrelid = {table_literal}::regclass

@@ -1,5 +1,5 @@
--- The rows of scan.sql, each with the facts of its latest failure: $23 most characters of an error. messages_with_last_attempt.sql would
--- look each of thousands of ids up again.
+-- The rows of scan.sql, each with its latest failure: $23 maximum number of characters of an error.
+-- messages_with_last_attempt.sql would have to look up each of thousands of IDs again.
 select
     e.id,
     e.place,
@@ -16,7 +16,7 @@ select
 from (
     {scan}
 ) as e
--- The offset makes the server unpack the history only once.
+-- The offset makes the server decompress the history only once.
 cross join lateral (
     select o.topic, o.state, o.attempts, o.reason, o.last_error, o.history -> -1 as entry
     from {table} as o

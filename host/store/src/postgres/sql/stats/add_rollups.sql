@@ -1,5 +1,9 @@
--- Adds to the current slot of each period, and forgets old slots: $1 lengths of the slots, $2 their numbers, $3 tallies as
--- JSON. Relays lock the rows in one order, and skip old ones that another relay deletes.
+-- Adds counts to the current time slot of each chart period, and deletes slots that are too old.
+--   $1 the slot length of each period in milliseconds
+--   $2 the number of slots in each period
+--   $3 the counts as JSON
+-- To avoid deadlocks, relays lock the rows in the same order, and skip old rows that another relay
+-- is deleting.
 with periods as (
     select p.slot_ms, p.slots, (extract(epoch from now()) * 1000)::bigint / p.slot_ms as slot
     from unnest($1::bigint[], $2::bigint[]) as p (slot_ms, slots)

@@ -1,7 +1,9 @@
--- The numbers of each topic: $1 as in unfinished_messages.sql. Delivered messages are most of the table, by the million, and the latest
--- 20,000 are counted. If there are more of them or of a topic's unfinished ones, a fixed sample of 16 MiB of the table's pages
--- stands for all. No index has the dead letters by topic, so $1 limits those of all topics together.
--- The last error is the one that was written last, by the times in the history. Without histories it is the newest message's.
+-- Counts the messages of each topic by state: $1 as in unfinished_messages.sql.
+-- Only the latest 20,000 delivered messages are counted, since there may be millions. If there are
+-- more, or too many unfinished ones, a fixed 16 MiB sample of the table gives estimates. No index
+-- has the dead letters by topic, so $1 limits those of all topics together.
+-- The last error is the latest by the times in the histories. If those aren't read, it is that of
+-- the newest message.
 with recursive {unfinished_messages},
 latest as materialized (
     select d.topic, count(*) as delivered
@@ -104,10 +106,10 @@ select
         select count(*)
         from {keys} as k
         where k.topic = t.topic
-            -- clock_timestamp() is right, not now(): a settle that began later has written a later free_at even if
-            -- nothing rests.
+            -- A settle that began after this statement has written a free_at that is later than
+            -- now(), even if the key is not paused.
             and k.free_at > clock_timestamp()
-            -- A key whose calls are only spaced does not count as resting.
+            -- A key that only waits for its rate limit does not count as paused.
             and k.cause <> 'rate'
             -- A key with a dead head counts as blocked instead.
             and not exists (select from {table} as m where m.id = k.head and m.state = 'dead')

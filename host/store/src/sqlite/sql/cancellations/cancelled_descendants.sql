@@ -1,5 +1,9 @@
--- The messages whose lineage names a cancelled one: ?1 its topics, ?2 its IDs, ?3 the keys of series, ?4 the earliest death
--- of a copy, in milliseconds since the epoch (null: no dead copies).
+-- Finds the copies and follow-ups that descend from cancelled messages.
+--   ?1 topics of the cancelled messages
+--   ?2 their IDs
+--   ?3 the keys of cancelled series of follow-ups
+--   ?4 the earliest time at which a dead copy died, in milliseconds since the epoch (null: no dead
+--      copies)
 with topics as materialized (select value as topic from json_each(?1)),
 copy_topics as materialized (
     select topic

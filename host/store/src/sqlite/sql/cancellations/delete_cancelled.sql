@@ -1,4 +1,4 @@
--- Deletes cancelled messages that are neither in flight nor delivered: ?1 ids.
+-- Deletes cancelled messages that are neither in flight nor delivered: ?1 IDs.
 delete from {table}
 where id in (select value from json_each(?1))
     and state <> 'delivered'

@@ -1,5 +1,6 @@
--- Frees the keys whose head was cancelled, unless a new message of the key has its ID:
--- ?1 topics, ?2 ids.
+-- Frees the keys whose head was cancelled, unless a new message of the key has the same ID.
+--   ?1 topics
+--   ?2 IDs
 update {keys} as k
 set head = null,
     free_at = max(free_at, {now})

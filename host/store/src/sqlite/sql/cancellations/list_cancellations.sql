@@ -1,5 +1,6 @@
--- At most ?1 cancellations whose message is not in flight, with what became of it. The record of a deleted message joins no
--- row, and that of a spared one waits for its first attempt.
+-- Returns at most ?1 cancellations whose message is not in flight, each with what happened to the
+-- message. cancellations.rs explains their kinds. One of the kind `deleted` joins no message. One
+-- of the kind `spared` is left out until its message has had its first attempt.
 select
     c.topic,
     c.key,

@@ -1,2 +1,2 @@
--- Answers when the database does.
+-- Succeeds when the database responds.
 select 1

@@ -1,6 +1,11 @@
--- Leases due messages and returns them: ?1 lanes as JSON, ?2 slots of the largest lane, ?3 lease in milliseconds, ?4
--- largest payload, ?5 most lost leases, ?6 whether to take only first attempts. SQLite has no LATERAL: the rowids of each
--- lane come as a JSON array, which is then taken apart.
+-- Leases due messages and returns them.
+--   ?1 lanes as JSON (topics with their free slots)
+--   ?2 slots of the largest lane
+--   ?3 lease in milliseconds
+--   ?4 maximum payload size
+--   ?5 maximum number of lease expiries
+--   ?6 whether to take only first attempts
+-- SQLite has no LATERAL, so a subquery returns the rowids of each lane as a JSON array.
 with clock (now) as materialized (select {now})
 update {table} as m
 {set_lease},

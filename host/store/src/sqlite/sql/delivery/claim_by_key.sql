@@ -1,8 +1,14 @@
--- Leases due messages of topics that are ordered or limited by key and returns them: ?1 lanes as JSON, ?2 slots of the
--- largest lane, ?3 lease in milliseconds, ?4 largest payload, ?5 most lost leases, ?6 due messages to look at per lane,
--- ?7 failures in a row of a key's target after which a single call tries it, ?8 whether to take only first attempts.
--- The statement is claim.sql, except that a message with a key must have its turn. Due messages without a turn are read
--- in vain until they are held.
+-- Like claim.sql, for topics that are ordered or limited by key. A message with a key must have one
+-- of the key's slots. Due messages without a slot are read and skipped until they are held.
+--   ?1 lanes as JSON
+--   ?2 slots of the largest lane
+--   ?3 lease in milliseconds
+--   ?4 maximum payload size
+--   ?5 maximum number of lease expiries
+--   ?6 due messages to read per lane
+--   ?7 consecutive failures that open a key's circuit breaker
+--   ?8 whether to take only first attempts
+-- While a key's circuit breaker is open, only its head is claimed, as a probe.
 with clock (now) as materialized (select {now})
 update {table} as m
 {set_lease},
@@ -34,7 +40,8 @@ where m.id in (
                         where k.topic = w.topic
                             and k.key = w.key
                             and case
-                                -- Turns in an ordered topic are from before it was ordered.
+                                -- If an ordered key has `turns`, they are from before its topic was
+                                -- ordered.
                                 when lane.value ->> 'is_ordered' then k.head = w.id and k.turns = '[]'
                                 else k.free_at <= (select now from clock)
                                     and (k.failures < ?7 or k.head is w.id)

@@ -1,9 +1,10 @@
--- Leases and returns the successors among the messages that a settle has given a slot (successors.rs).
+-- Leases and returns the next messages of ordered keys, to which a settle has just passed a slot
+-- (successors.rs).
 --   ?1 their IDs as JSON
---   ?2 the topics in which it claims, as JSON
---   ?3 the lease in milliseconds
---   ?4 the largest payload
---   ?5 the lease ID
+--   ?2 the topics to claim from as JSON
+--   ?3 lease in milliseconds
+--   ?4 maximum payload size
+--   ?5 lease ID
 with clock (now) as materialized (select {now})
 update {table} as m
 {set_lease},

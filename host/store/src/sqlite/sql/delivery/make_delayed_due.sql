@@ -1,4 +1,5 @@
--- Makes pending messages due now, unless they have moved: ?1 their due times in microseconds by id, as JSON.
+-- Makes delayed messages due now, unless their due time has changed.
+--   ?1 a JSON object of their expected due times in microseconds by ID
 update {table} as m
 set available_at = {now}
 where m.rowid in (

@@ -1,4 +1,5 @@
--- Gives back messages whose lease is still held; the attempt is not spent, and lapses stay: ?1 settlements as JSON.
+-- Releases messages whose lease is still held: ?1 the results as JSON.
+-- The attempt is not counted, and the number of lease expiries stays.
 update {table} as m
 set state = 'pending',
     attempts = max(m.attempts - 1, 0),

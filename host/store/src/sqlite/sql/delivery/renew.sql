@@ -1,4 +1,6 @@
--- Extends leases that are still held and returns them: ?1 ids and lease ids as JSON, ?2 lease in milliseconds.
+-- Extends leases that are still held and returns them.
+--   ?1 IDs and lease IDs as JSON
+--   ?2 lease in milliseconds
 update {table} as m
 set available_at = {now} + ?2
 from json_each(?1) as held

@@ -1,5 +1,5 @@
--- Writes the transitions of messages whose lease is still held: ?1 settlements as JSON. settle_delete.sql deletes the
--- messages that do not stay.
+-- Writes the results of messages whose lease is still held: ?1 the results as JSON.
+-- settle_delete.sql deletes the messages that are not kept.
 update {table} as m
 set state = s.value ->> 'state',
     available_at = case

@@ -1,4 +1,4 @@
--- Deletes delivered messages whose lease is still held: ?1 settlements as JSON.
+-- Deletes delivered messages whose lease is still held: ?1 the results as JSON.
 delete from {table} as m
 where (m.id, m.lease_id) in (
     select s.value ->> 'id', s.value ->> 'lease_id'

@@ -1,5 +1,6 @@
--- Deletes delivered messages whose lease is still held, except those whose end their keys must hear: ?1 a JSON object
--- of lease ids by message id.
+-- Deletes delivered messages whose lease is still held, except those whose key's slots would have
+-- to be updated.
+--   ?1 a JSON object of lease IDs by message ID
 delete from {table} as m
 where (m.id, m.lease_id) in (select s.key, s.value from json_each(?1) as s)
     and m.state = 'processing'

@@ -1,4 +1,8 @@
--- The position of the due message of topic ?1 that follows ?4 others, among those from position ?2 and ?3 on.
+-- Returns the position at which a claim's window starts, by skipping some of a topic's due messages
+-- (lookahead.rs).
+--   ?1 topic
+--   ?2 and ?3 the due time and ID to count from
+--   ?4 number of messages to skip
 with clock (now) as materialized (select {now})
 select cast(o.available_at * 1000 as integer), o.id
 from {table} as o

@@ -1,4 +1,11 @@
--- Adds an endpoint unless its slot is taken: ?1 ID, ?2 tenant, ?3 slot, ?4 URL, ?5 topics, ?6 headers, ?7 secret.
+-- Adds an endpoint, unless its tenant already has one with this slot number.
+--   ?1 ID
+--   ?2 tenant
+--   ?3 slot
+--   ?4 URL
+--   ?5 topics
+--   ?6 headers
+--   ?7 secret
 insert into {endpoints} (id, tenant, slot, url, topics, headers, secret)
 values (?1, ?2, ?3, ?4, ?5, ?6, ?7)
 on conflict (tenant, slot) do nothing

@@ -1,5 +1,8 @@
--- A page of an endpoint's copies, newest first: ?1 endpoint ID, ?2 the message ID before the page, ?3 limit,
--- ?4 tenant.
+-- A page of the copies for an endpoint, newest first.
+--   ?1 endpoint ID
+--   ?2 the last message ID of the previous page
+--   ?3 maximum number of messages
+--   ?4 tenant
 select
     m.id,
     cast(m.headers ->> 'outboxd-original' as text) as original_id,

@@ -1,4 +1,5 @@
--- The endpoints that wait in topic ?1 because of a failure, although they were changed and have not failed since.
+-- Lists the endpoints that still wait in topic ?1 because of a failure, although they were changed
+-- and have not failed since.
 select e.id, e.revision
 from {keys} as k
 cross join {endpoints} as e on e.id = k.key

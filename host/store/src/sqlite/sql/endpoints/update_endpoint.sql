@@ -1,4 +1,9 @@
--- Changes what is not null: ?1 ID, ?2 URL, ?3 topics, ?4 headers. A new URL has not failed yet.
+-- Updates an endpoint, and keeps the old value of each parameter that is null.
+--   ?1 ID
+--   ?2 URL
+--   ?3 topics
+--   ?4 headers
+-- A new URL has not failed yet, so it clears the endpoint's failures.
 update {endpoints}
 set failing_since = case when url <> ?2 and state = 'enabled' then null else failing_since end,
     last_error = case when url <> ?2 and state = 'enabled' then null else last_error end,

@@ -1,4 +1,4 @@
--- Deletes finished messages: ?1 ids as JSON.
+-- Deletes finished messages: ?1 IDs as JSON.
 delete from {table}
 where id in (select value from json_each(?1))
     and +state in ('delivered', 'dead')

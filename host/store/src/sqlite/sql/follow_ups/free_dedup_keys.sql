@@ -1,5 +1,6 @@
--- Takes the dedup key from earlier copies that have ended or expired, so that they suppress no new copy: ?1 the new copies
--- as JSON.
+-- Clears the dedup key of earlier copies that have finished or expired, so that they don't suppress
+-- a new copy.
+--   ?1 the new copies as JSON
 update {table}
 set dedup_key = null
 where id in (

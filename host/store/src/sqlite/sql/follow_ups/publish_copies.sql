@@ -1,5 +1,6 @@
--- Copies messages whose lease is still held: ?1 copies as JSON, each with the headers to add. A copy is
--- skipped if an earlier one still has its dedup key. It follows free_dedup_keys.sql.
+-- Inserts the fan-out copies of messages whose lease is still held.
+--   ?1 the copies as JSON, each with the headers to add
+-- A copy is skipped if an earlier one still has its dedup key. This runs after free_dedup_keys.sql.
 insert into {table} (topic, key, payload, headers, dedup_key, created_at, expires_at)
 select
     n.value ->> 'topic',

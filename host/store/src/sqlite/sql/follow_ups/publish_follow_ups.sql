@@ -1,4 +1,5 @@
--- Inserts the messages of handlers whose lease is still held: ?1 messages as JSON, each payload as text within.
+-- Inserts the follow-ups of messages whose lease is still held.
+--   ?1 the follow-ups as JSON, each with its payload as a string
 insert into {table} (topic, key, payload, headers, available_at)
 select
     n.value ->> 'topic',

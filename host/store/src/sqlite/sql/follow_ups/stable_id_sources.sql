@@ -1,4 +1,5 @@
--- What the stable IDs of these messages' copies are derived from, or no rows if those are not enabled: ?1 ids.
+-- Returns the values from which the stable IDs of these messages' copies are derived: ?1 IDs.
+-- Returns no rows unless stable IDs are enabled.
 select m.id, cast(m.created_at as integer), m.topic, m.headers
 from {table} as m
 where m.id in (select value from json_each(?1))

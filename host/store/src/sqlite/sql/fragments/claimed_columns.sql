@@ -1,4 +1,6 @@
--- What a claim returns for a message: ?3 lease in milliseconds, ?4 largest payload.
+-- The columns that a claim returns for a message.
+--   ?3 lease in milliseconds
+--   ?4 maximum payload size
 id,
 topic,
 key,

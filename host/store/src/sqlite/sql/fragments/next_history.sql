@@ -1,4 +1,5 @@
--- The history of message m with the entry of settlement s appended. A message that is held back again keeps one entry for that.
+-- The history of message m with the entry of result s appended. A message that is held back
+-- repeatedly keeps only one entry for that.
 json_insert(
     case
         when m.reason = 'overload' and m.history ->> '$[#-1].carryover.held_back' and s.value ->> '$.entry.carryover.held_back'

@@ -1,5 +1,6 @@
--- Whether message o may be claimed: no cancellation in the control table is about it or its ancestors (cancellations.rs).
--- Producers delete messages that are waiting, so a first attempt needs no lookup unless it is a copy or part of a series.
+-- Whether message o may be claimed: no cancellation in the control table is about it or its
+-- ancestors (cancellations.rs). Producers delete messages that are waiting, so a first attempt
+-- needs no lookup unless it is a copy or part of a series.
 case
     when not exists (select 1 from {control} as c where c.topic > '' and c.key <> '') or not json_valid(o.headers) then true
     when o.attempts = 0 and o.reason is null and instr(o.topic, '/') = 0 and instr(o.headers, 'outboxd-series') = 0 then true

@@ -1,5 +1,6 @@
--- The messages that wait or are in flight: of each topic, at most ?1 that are due, as many that are due later, and as many that are
--- held. The scans jump from topic to topic in the indexes. SQLite has no LATERAL, so the rowids come as JSON arrays.
+-- Reads the unfinished messages of each topic: at most ?1 that are due, as many that are due later,
+-- and as many that are held. The scans skip from topic to topic in the indexes. SQLite has no
+-- LATERAL, so subqueries return the rowids as JSON arrays.
 -- Histories are large, so they are read only while few messages are undelivered.
 few_messages (is_few) as materialized (
     select (select count(*) from (select 1 from {table} as m where m.state in ('pending', 'processing') limit 1001))

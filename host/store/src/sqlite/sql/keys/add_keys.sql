@@ -1,5 +1,7 @@
--- Adds the missing keys of due messages: ?1 lanes as JSON, ?2 due messages to look at per lane, ?3 whether only first
--- attempts count as due.
+-- Adds a row for each key of a due message that has none yet.
+--   ?1 lanes as JSON
+--   ?2 due messages to read per lane
+--   ?3 whether only first attempts count as due
 with clock (now) as materialized (select {now})
 insert into {keys} (topic, key, free_at)
 select distinct o.topic, o.key, (select now from clock)

@@ -1,4 +1,7 @@
--- Forgets keys that hold no message, in a topic that is no longer ordered or limited by key: ?1 topic, ?2 most keys.
+-- Deletes the keys that have no held message, in a topic that is no longer ordered or limited by
+-- key.
+--   ?1 topic
+--   ?2 maximum number of keys
 delete from {keys} as k
 where k.rowid in (
     select f.rowid

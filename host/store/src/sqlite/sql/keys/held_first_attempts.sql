@@ -1,4 +1,7 @@
--- Held first attempts of a key: ?1 its rowid, ?2 how many of the oldest, ?3 how many of the newest.
+-- Returns the held messages of a key that have had no attempt yet.
+--   ?1 the key's rowid
+--   ?2 how many of the oldest
+--   ?3 how many of the newest
 select *
 from (
     select o.id, o.rowid as seq

@@ -1,7 +1,7 @@
--- Holds messages that do not have their turn: ?1 ids as JSON.
+-- Holds messages that have none of their key's slots: ?1 IDs as JSON.
 update {table} as m
 set state = 'held',
-    -- A message in processing is under a lease that was lost.
+    -- If the message is still `processing`, its lease has expired.
     lapses = min(m.lapses, 2147483646) + (m.state = 'processing'),
     lease_id = null
 where m.id in (select value from json_each(?1))

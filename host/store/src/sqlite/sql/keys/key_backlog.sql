@@ -1,6 +1,12 @@
--- Samples a topic's unfinished messages: ?1 topic, ?2 key, ?3 most pending messages, ?4 the ID that they must precede. Returns
--- the size of the sample, and how many of the key it has. The last three parts only show whether the topic is empty.
--- A key's head may be a dead letter that blocks it. One statement sees a message in exactly one of its states.
+-- Samples a topic's unfinished messages, to find out whether a key has any. Returns the size of the
+-- sample, and how many messages in it have the key.
+--   ?1 topic
+--   ?2 key
+--   ?3 maximum number of pending messages to read
+--   ?4 the ID that the messages must precede
+-- The key's head counts too, since it may be a dead letter that blocks the key. The last three
+-- parts only show whether the topic is empty. All parts are in one statement, so that it sees each
+-- message in exactly one state.
 select count(*), count(case when sample.is_of_key then 1 end)
 from (
     select * from (

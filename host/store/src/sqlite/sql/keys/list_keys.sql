@@ -1,5 +1,9 @@
--- The keys of topics that are ordered or limited by key, each with the message at its head, longest wait first: ?1
--- topic, ?2 state (null: any), ?3 most keys, ?4 most waiting messages to count per key.
+-- Lists the keys of topics that are ordered or limited by key, each with the message at its head,
+-- longest wait first.
+--   ?1 topic (null: any)
+--   ?2 state (null: any)
+--   ?3 maximum number of keys
+--   ?4 maximum number of waiting messages to count per key
 with clock (now) as materialized (select {now})
 select topic, key, state, head, since_ms, reason, error, due_in_ms,
     (
@@ -27,13 +31,13 @@ from (
             when m.state = 'processing' then 'processing'
             else 'blocked'
         end as state,
-        -- A deleted message has no row to tell its times.
+        -- If the head was deleted, its times are unknown.
         coalesce(case
             when k.head is null then min(k.free_at, (select now from clock))
             when m.state = 'dead' then cast(m.dead_at as integer)
             else m.created_at
         end, 0) as since_ms,
-        -- The cause of a rest says more than the reason of the last failure.
+        -- The cause of a pause is more useful than the reason for the last failure.
         case when k.free_at > (select now from clock) and m.state is not 'dead' then k.cause else m.reason end as reason,
         m.last_error as error,
         case

@@ -1,4 +1,5 @@
--- Pauses key ?2 of topic ?1 for ?3 milliseconds, and takes its slot from a head that is due but not claimed.
+-- Pauses key ?2 of topic ?1 for ?3 milliseconds, and takes its slot from a head that is due but not
+-- claimed.
 insert into {keys} as k (topic, key, free_at)
 values (?1, ?2, {now} + ?3)
 on conflict (topic, key) do update

@@ -1,4 +1,5 @@
--- The topics with due messages that wait only for the spacing of their key's calls, and for how many milliseconds.
+-- Lists the topics whose due messages wait only for a per-key rate limit, each with the
+-- milliseconds until that wait ends.
 with clock (now) as materialized (select {now})
 select
     k.topic,

@@ -1,7 +1,12 @@
--- The keys of these lanes that have something due or are free, each beside the messages that tell whose turn it is: ?1
--- lanes as JSON, ?2 due messages to look at per lane, ?3 free keys per lane, ?4 whether to read keys whose turn a
--- message has, ?5 held messages per key. The keys whose turn the messages ?6 have (ids as JSON) are read too.
--- If ?7 is set, only first attempts count as due.
+-- Reads the keys that have due messages or a free slot, each joined with the messages that may get
+-- the slot.
+--   ?1 lanes as JSON
+--   ?2 due messages to read per lane
+--   ?3 free keys to read per lane
+--   ?4 whether to read keys whose slot is taken, so that their other messages can be held
+--   ?5 held messages to read per key
+--   ?6 IDs of messages as JSON, whose keys are read too if they have one of its slots
+--   ?7 whether only first attempts count as due
 with clock (now) as materialized (select {now}),
 due (lane, place, id) as materialized (
     select lane.key, k.rowid, o.id

@@ -1,4 +1,4 @@
--- Makes the message at the head of key ?2 of topic ?1 due if it waits, and ends the key's pause.
+-- Ends the pause of key ?2 of topic ?1, and makes a waiting message at its head due.
 update {table} as m
 set available_at = {now}
 where m.id = (select k.head from {keys} as k where k.topic = ?1 and k.key = ?2)

@@ -1,5 +1,7 @@
--- Makes held messages pending in a topic that is no longer ordered or limited by key: ?1 topic, ?2 most messages.
--- Released messages leave the index that is read here, so that no call reads them twice.
+-- Makes held messages pending in a topic that is no longer ordered or limited by key.
+--   ?1 topic
+--   ?2 maximum number of messages
+-- A message that becomes pending leaves the index that is read here, so no call reads it twice.
 update {table} as m
 set state = 'pending'
 where m.rowid in (

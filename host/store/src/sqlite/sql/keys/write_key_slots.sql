@@ -1,4 +1,4 @@
--- Writes keys: ?1 as JSON.
+-- Writes the slots and pauses of keys: ?1 the keys as JSON.
 update {keys} as k
 set head = d.value ->> 'head',
     turns = d.value ->> 'turns',

@@ -1,4 +1,4 @@
--- The dedup keys of messages: ?1 ids.
+-- The dedup keys of messages: ?1 IDs.
 select m.dedup_key
 from {table} as m
 where m.id in (select value from json_each(?1))

@@ -1,5 +1,8 @@
--- Makes undelivered messages dead and returns them: ?1 ids as JSON, ?2 the states that they may be in, ?3 most messages.
--- A message that is being processed loses its lease. A replay that has had no attempt is undone instead.
+-- Dead-letters undelivered messages and returns their IDs.
+--   ?1 IDs as JSON
+--   ?2 the states that they may be in
+--   ?3 maximum number of messages
+-- A message in flight loses its lease. A replay that has had no attempt is undone instead.
 update {table} as m
 set state = case when {is_waiting_replay} then 'delivered' else 'dead' end,
     reason = case when {is_waiting_replay} then null else 'discarded' end,

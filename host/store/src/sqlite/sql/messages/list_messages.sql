@@ -1,5 +1,10 @@
--- A page of messages without their payloads, newest first: ?1 state, ?2 topic, ?3 reason, ?4 the last id of the page
--- before, ?5 most messages. Null matches everything.
+-- A page of messages without their payloads, newest first.
+--   ?1 state
+--   ?2 topic
+--   ?3 reason
+--   ?4 the last ID of the previous page
+--   ?5 maximum number of messages
+-- A filter that is null matches everything.
 select
     {summary_columns},
     m.last_error

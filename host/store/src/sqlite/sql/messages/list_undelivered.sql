@@ -1,5 +1,5 @@
--- The statement is list_messages.sql for undelivered messages: it finds them by their small indexes, however many were
--- delivered.
+-- Like list_messages.sql, for undelivered messages. It finds them through their small indexes, so
+-- the number of delivered messages doesn't matter.
 select
     {summary_columns},
     m.last_error

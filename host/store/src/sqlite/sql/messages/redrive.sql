@@ -1,6 +1,10 @@
--- Makes dead letters pending again, oldest death first: ?1 ids as JSON, ?2 most messages, ?3 milliseconds from one to
--- the next, ?4 milliseconds until the first. An expiry that has passed is removed, or the message would die again at once.
--- A message that was discarded before its first attempt keeps its delay.
+-- Makes dead letters pending again, in the order in which they died.
+--   ?1 IDs as JSON
+--   ?2 maximum number of messages
+--   ?3 milliseconds from one to the next
+--   ?4 milliseconds until the first
+-- An expiry that has passed is removed, or the message would die again at once. A message that was
+-- discarded before its first attempt keeps its delay.
 with clock (now) as materialized (select {now}),
 chosen as materialized (
     select d.id, row_number() over (order by d.dead_at, d.id) - 1 as place

@@ -1,4 +1,5 @@
--- Makes pending messages due now: ?1 ids as JSON, ?2 most messages. An overdue message keeps its place.
+-- Makes pending messages due now: ?1 IDs as JSON, ?2 maximum number of messages.
+-- An overdue message keeps its due time.
 update {table} as m
 set available_at = min(m.available_at, {now})
 where m.id in (

@@ -1,4 +1,4 @@
--- The facts that decide whether an action applies to a message: ?1 ids as JSON.
+-- The facts that decide whether an action applies to a message: ?1 IDs as JSON.
 with clock (now) as materialized (select {now})
 select
     m.id,

@@ -1,7 +1,8 @@
--- The topics that are not paused and have a live message or a key that may go on, and for how many milliseconds each
--- has been due, longest first. A negative number is the time until the topic is due.
--- The scan jumps from topic to topic in the index: thousands of topics cost as many probes, and millions of rows cost
--- nothing.
+-- Lists the topics that are not paused and have a pending or leased message, or a free key. Each
+-- comes with the milliseconds for which it has been due, longest first. A negative number is the
+-- time until the topic is due.
+-- The scan skips from topic to topic in the index, so its cost grows with the number of topics, not
+-- of rows.
 with recursive clock (now) as materialized (select {now}),
 topics (topic) as (
     select min(o.topic)
@@ -54,7 +55,8 @@ oldest (topic, since) as (
     from free_topics
     where free_topics.topic is not null
 )
--- A producer that wants to be first may write the lowest integer, and subtracting that would overflow.
+-- A producer that wants to be first may write the lowest integer, and subtracting that would
+-- overflow.
 select oldest.topic, (select now from clock) - max(min(oldest.since), 0) as oldest_due_ms
 from oldest
 where not exists (select 1 from {control} as c where c.topic = oldest.topic and c.key = '' and c.paused_at is not null)

@@ -1,5 +1,5 @@
--- Makes finished messages pending again: ?1 the messages as JSON. An expiry that has passed is removed, or the message
--- would die at once.
+-- Makes finished messages pending again: ?1 the messages as JSON.
+-- An expiry that has passed is removed, or the message would die at once.
 with clock (now) as materialized (select {now}),
 chosen as materialized (
     select f.id, n.value ->> 'frees_dedup_key' as frees_dedup_key, n.value ->> 'after_ms' as after_ms

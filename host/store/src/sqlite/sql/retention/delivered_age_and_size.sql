@@ -1,4 +1,5 @@
--- The age of the oldest delivered message in milliseconds, and the average stored bytes of the latest ones' content.
+-- The age of the oldest delivered message in milliseconds, and the average stored size of the
+-- latest 200 in bytes.
 select
     {now}
         - (select cast(min(m.delivered_at) as integer) from {table} as m where m.state = 'delivered'),

@@ -1,4 +1,7 @@
--- Deletes delivered messages: ?1 least age in milliseconds, ?2 most messages, ?3 number of the oldest to leave.
+-- Deletes delivered messages.
+--   ?1 minimum age in milliseconds
+--   ?2 maximum number of messages
+--   ?3 number of the oldest to skip
 delete from {table} as m
 where m.id in (
     select o.id

@@ -1,5 +1,6 @@
--- Deletes finished messages: ?1 ids, ?2 least age in milliseconds. A replay may have intervened, so it checks the state and
--- the age again. Skips dead letters that block their key.
+-- Deletes delivered or dead messages: ?1 IDs, ?2 minimum age in milliseconds.
+-- They may have been replayed since they were listed, so it checks the state and the age again.
+-- Skips dead letters that block their key.
 delete from {table} as m
 where m.id in (select value from json_each(?1))
     and +m.state = '{finished}'

@@ -1,4 +1,5 @@
--- Deletes at most ?2 replace keys that were last due more than ?1 milliseconds ago and have no unfinished message.
+-- Deletes at most ?2 replace keys that were last due more than ?1 milliseconds ago and have no
+-- unfinished message.
 delete from {replacements}
 where (topic, replace_key) in (
     select r.topic, r.replace_key

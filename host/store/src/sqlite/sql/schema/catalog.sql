@@ -1,4 +1,4 @@
--- The tables whose names are in the JSON array ?1, and their parts.
+-- Lists the tables whose names are in the JSON array ?1, with their columns, indexes and triggers.
 with own as materialized (
     select type, tbl_name, name, sql from main.sqlite_schema where tbl_name collate nocase in (select value from json_each(?1))
 )

@@ -1,2 +1,3 @@
--- The index of the view of deliveries. Building it reads the whole table while producers wait, so no upgrade does that by itself.
+-- The index for the view of endpoint deliveries. Building it reads the whole table while producers
+-- wait, so an upgrade does not build it automatically.
 create index if not exists {endpoint_index} on {table_unqualified} (key, id) where topic glob '*/@endpoints'

@@ -1,4 +1,6 @@
--- Whether the trigger for endpoints is missing or has an earlier revision: ?1 its name, ?2 this binary's revision.
+-- Whether the trigger for endpoints is missing or has an earlier revision.
+--   ?1 its name
+--   ?2 this binary's revision
 select not exists (
     select 1
     from main.sqlite_schema

@@ -1,5 +1,6 @@
--- The newest applied version, and the oldest version whose binaries work on it. Older binaries enable the features only in the
--- row of version 7.
+-- The newest schema version that was applied, and the oldest version whose binaries work with it.
+-- The second is the maximum of all rows, because older binaries enable the features only in the row
+-- of version 7.
 select version as version, (select max(works_with) from {versions}) as works_with
 from {versions}
 order by version desc

@@ -1,9 +1,28 @@
--- Examines the first messages of a scope. Returns id, place and "matches" for the matches, for the window's last row
--- and for the one behind it: ?1 window, ?2 most matches, ?3 the scope is all states, ?4 states, ?5 and ?6 least and
--- greatest id, ?7 and ?8 since (null: any time) and until, ?9 topics, ?10 keys, ?11 reasons, ?12 headers, ?13 text, ?14 end
--- of the id, ?15 only failed ones, ?16 only those due later, ?17 the replacements of needle.rs, ?18 whether to find delivered
--- messages by their key, ?19 those keys, ?20 the states in which a copy matches by its event, ?21 topic patterns, ?22 endpoints.
--- Each branch of the scope repeats the condition of its index; "+" keeps the planner from the primary key.
+-- Searches a window of messages: the first ?1 of those in scope. Returns the ID, the position and
+-- `matches` of each match. It also returns the window's last row and the row after it, which tell
+-- the caller where to continue.
+--   ?1 size of the window
+--   ?2 maximum number of matches
+--   ?3 whether the scope is all states
+--   ?4 states
+--   ?5 and ?6 the lowest and highest ID
+--   ?7 and ?8 the start (null: any time) and end of the time range
+--   ?9 topics
+--   ?10 keys
+--   ?11 reasons
+--   ?12 headers
+--   ?13 search string
+--   ?14 the end of the ID
+--   ?15 whether to match only failed messages
+--   ?16 whether to match only those that are due later
+--   ?17 the replacements of needle.rs
+--   ?18 whether to find delivered messages by their key
+--   ?19 those keys
+--   ?20 the states in which a copy matches by its event
+--   ?21 topic patterns
+--   ?22 endpoints
+-- Each branch of the scope repeats the condition of its partial index. The unary "+" keeps the
+-- planner from using the primary key.
 with states (state) as (select value from json_each(?4)),
 states_of_copies (state) as (select value from json_each(?20)),
 topics (topic) as (select value from json_each(?9)),

@@ -1,4 +1,6 @@
--- Forgets old slots, and adds to the current slot of each period: ?1 length and number of each period's slots, ?2 tallies.
+-- Deletes time slots that are too old, and adds counts to the current slot of each chart period.
+--   ?1 the slot length and number of slots of each period as JSON
+--   ?2 the counts as JSON
 delete from {tallies}
 where (slot_ms, slot) in (
     select o.slot_ms, o.slot

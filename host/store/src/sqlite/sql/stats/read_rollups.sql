@@ -1,5 +1,8 @@
--- The tallies of a period, newest first, and a row without a topic for the current slot: ?1 length of a slot, ?2 number
--- of slots, ?3 most rows.
+-- Returns the rollups of a chart period, newest first.
+--   ?1 length of a time slot in milliseconds
+--   ?2 number of slots
+--   ?3 maximum number of rows
+-- An extra row without a topic has the number of the current slot.
 select *
 from (
     select slot, topic, cause, delivered, failed, waited_ms

@@ -1,8 +1,10 @@
--- The numbers of each topic: ?1 as in unfinished_messages.sql. Delivered messages are most of the table, by the million, and the latest
--- 20,000 are counted. If there are more of them or of a topic's unfinished ones, a fixed sample of as many rowids stands for all.
--- The sample is not evenly spaced, since topics may come in turns. No index has the dead letters by topic, so ?1 limits those of
--- all topics together.
--- The last error is the one that was written last, by the times in the history. Without histories it is the newest message's.
+-- Counts the messages of each topic by state: ?1 as in unfinished_messages.sql.
+-- There may be millions of delivered messages, so only the latest 20,000 are counted. If there are
+-- more, or a topic has too many unfinished ones, the counts are estimated from a fixed sample of
+-- 20,000 rowids. The sample is not evenly spaced, since topics may alternate regularly. No index
+-- has the dead letters by topic, so ?1 limits those of all topics together.
+-- The last error is the latest by the times in the histories. If those aren't read, it is that of
+-- the newest message.
 with recursive clock (now) as materialized (select {now}),
 {unfinished_messages},
 counted as materialized (
@@ -119,7 +121,7 @@ select
         from {keys} as k
         where k.topic = t.topic
             and k.free_at > (select now from clock)
-            -- A key whose calls are only spaced does not count as resting.
+            -- A key that only waits for its rate limit does not count as paused.
             and k.cause <> 'rate'
             -- A key with a dead head counts as blocked instead.
             and not exists (select 1 from {table} as m where m.id = k.head and m.state = 'dead')

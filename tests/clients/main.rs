@@ -4,5 +4,6 @@ mod endpoints_tutorial;
 mod frameworks;
 mod go;
 mod idempotency_page;
+mod production_tutorial;
 mod publish_page;
 mod signatures;

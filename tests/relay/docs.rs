@@ -98,19 +98,6 @@ fn the_commands_of_the_guide_to_source_files_work() {
     assert!(dir.path().join("plugins/orders.toml").exists());
 }
 
-#[test]
-#[ignore = "needs PostgreSQL"]
-fn the_postgres_tutorial_sends_a_signed_webhook_for_the_committed_order_only() {
-    let (receiver, database) = (Receiver::start(), TestPostgres::shared().database());
-
-    let dir = follow(include_str!("../../docs/tutorials/postgres-webhook.md"), &receiver, Some(database));
-
-    let [request] = &receiver.received()[..] else { panic!("{} requests", receiver.count()) };
-    assert_eq!(request.json(), json!({"order": 7}));
-    let key = std::fs::read_to_string(dir.path().join("shop/webhook.key")).unwrap();
-    assert_eq!(request.verify(key.trim()), Ok(()));
-}
-
 /// Shell lines that name the databases of the guides to several outboxes.
 fn with_databases(shop: &str, script: &str) -> String {
     let (eu, us) = (TestPostgres::shared().database(), TestMySql::shared().database());
